@@ -10,7 +10,7 @@ from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
-from quorate.cluster.values.option_names import APART, OPTIONS, meant_option
+from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, meant_option
 from quorate.cluster.values.task import UNIQUE_FOR_S, UNIQUE_LEAST_S, NewTask
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError, encode_arguments
@@ -113,7 +113,7 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
         return call_task(handler, args, keywords, unsure=unsure, **options)
     _, name, parameters, _ = _declared(handler)
     for one in keywords:
-        if one in OPTIONS - APART and not takes_by_name(parameters, one):
+        if one in OPTIONS - NOT_SUBMIT_KEYWORDS and not takes_by_name(parameters, one):
             raise Refused(
                 f"{name} has no parameter {one!r}; to set the task option, use client.options({one}=...).submit(...)"
             )

@@ -28,11 +28,11 @@ def guarantee_options(handler: Handler | None, default: Guarantee, wanted: str) 
     """
     if not wanted:
         return {}
-    asked = parse_guarantee(wanted)
+    requested = parse_guarantee(wanted)
     if handler is None:
-        return {GUARANTEE: asked.value}
+        return {GUARANTEE: requested.value}
     try:
-        promised = handler.promises(default=default, wanted=asked)
+        effective = handler.promises(default=default, wanted=requested)
     except HandlerError as error:
         raise Refused(str(error)) from error
-    return {} if promised is (handler.guarantee or default) else {GUARANTEE: promised.value}
+    return {} if effective is (handler.guarantee or default) else {GUARANTEE: effective.value}

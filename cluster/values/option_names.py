@@ -11,9 +11,12 @@ from functools import lru_cache
 from quorate.cluster.values.task import TASK_OPTIONS
 
 OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at"}
-APART = {"tenant", "order_key"}  # not options in version 0.1, so as keywords of `submit` they stay arguments
-_OF_THE_HANDLER = "it is an option of the handler: use @handler({}=...)"
-ELSEWHERE = {
+NOT_SUBMIT_KEYWORDS = {
+    "tenant",
+    "order_key",
+}  # not options in version 0.1, so as keywords of `submit` they stay arguments
+_HANDLER_OPTION_HINT = "it is an option of the handler: use @handler({}=...)"
+HINTS = {
     "countdown": "did you mean 'delay_s'?",
     "delay": "did you mean 'delay_s'?",
     "eta": "did you mean 'at'?",
@@ -21,18 +24,20 @@ ELSEWHERE = {
     "priority": "it is a task option: use client.options(priority=...).submit(...)",
     "queue": "there are no named queues, because lanes are assigned automatically; for urgent tasks use "
     "client.options(priority=...).submit(...)",
-    "retry": _OF_THE_HANDLER.format("retry"),
-    "retries": _OF_THE_HANDLER.format("retry"),
-    "timeout": _OF_THE_HANDLER.format("timeout_s"),
+    "retry": _HANDLER_OPTION_HINT.format("retry"),
+    "retries": _HANDLER_OPTION_HINT.format("retry"),
+    "timeout": _HANDLER_OPTION_HINT.format("timeout_s"),
 }
-DISTINCT = sorted(name for name in OPTIONS - APART if len(name) > 4)  # shorter names resemble too many words
-ALIKE = 0.85
+SUGGESTED = sorted(
+    name for name in OPTIONS - NOT_SUBMIT_KEYWORDS if len(name) > 4
+)  # shorter names resemble too many words
+SIMILARITY_MIN = 0.85
 
 
 @lru_cache(maxsize=1024)
 def meant_option(name: str) -> str:
     """Return a hint for an argument with this name, or "" if it does not look like an option."""
-    if name in ELSEWHERE:
-        return ELSEWHERE[name]
-    close = get_close_matches(name, DISTINCT, 1, ALIKE)
+    if name in HINTS:
+        return HINTS[name]
+    close = get_close_matches(name, SUGGESTED, 1, SIMILARITY_MIN)
     return f"did you mean {close[0]!r}?" if close else ""

@@ -1,4 +1,4 @@
-"""Checks of a submitted task that give the same result on every node, and the task's envelope (pure)."""
+"""Validates a submitted task, and encodes it as an envelope. Every node gets the same result (pure)."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ ORDER_KEY_CHARACTERS_MAX = 1000
 BEHIND_FAILURE = "the task was not submitted, because an earlier task with its order key failed"
 TENANT_BYTES = 8  # of a digest; among a million tenants, two share a queue with a chance of 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
-NEAR = 0.7  # the least similarity for a suggestion; 1.0 means identical
+SIMILARITY_MIN = 0.7  # the least similarity for a suggestion; 1.0 means identical
 
 
 def no_handler(name: str, known: Collection[str], when: str = "") -> str:
     """Return the message for an unknown handler, suggesting a similar name. `when` is "now" if it may appear later."""
-    near = get_close_matches(name, known, 1, NEAR)
-    meant = f"; did you mean {near[0]!r}?" if near else ""
-    return f"no node has a handler {name!r}{when and ' '}{when}; there are: {', '.join(sorted(known)) or 'none'}{meant}"
+    near = get_close_matches(name, known, 1, SIMILARITY_MIN)
+    hint = f"; did you mean {near[0]!r}?" if near else ""
+    return f"no node has a handler {name!r}{when and ' '}{when}; there are: {', '.join(sorted(known)) or 'none'}{hint}"
 
 
 def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitted | None:

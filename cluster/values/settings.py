@@ -285,17 +285,16 @@ class NodeSettings:
             SettingsError: A setting is invalid or conflicts with another. The message names it.
         """
         access = kafka_access(self.kafka, self.kafka_config, self.kafka_properties)
-        settings = replace(
-            self, kafka=access.addresses, kafka_config=None, kafka_properties=dict(access.properties)
-        )  # files may be pipes: they are read once
+        # The files may be pipes, so they are read only once.
+        settings = replace(self, kafka=access.addresses, kafka_config=None, kafka_properties=dict(access.properties))
         settings.bound(settings.listen)
         for one in fields(settings):
             _check(f"--{one.name.replace('_', '-')}", getattr(settings, one.name), one.metadata)
         settings = replace(
             settings, api=self.api or _next_port(self.listen), name=self.name or self.listen.replace(":", "-")
         )
-        for is_wrong, sentence in settings._contradictions():
-            if is_wrong:
+        for is_violated, sentence in settings._contradictions():
+            if is_violated:
                 raise SettingsError(sentence)
         return settings
 
@@ -315,9 +314,9 @@ class NodeSettings:
         """
         if self.submit_port < 0:
             return None
-        called = f"{self.api.rpartition(':')[0]}:{self.submit_port}"
-        bound = self.bound(called)
-        if bound == called:
+        advertised = f"{self.api.rpartition(':')[0]}:{self.submit_port}"
+        bound = self.bound(advertised)
+        if bound == advertised:
             bound = f"{self.bound(self.api).rpartition(':')[0]}:{self.submit_port}"
         return bound, self.submit_port
 

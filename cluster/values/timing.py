@@ -91,12 +91,12 @@ def times_of(task: NewTask, now_ms: float) -> Times:
     """Return a task's due and expiry times. Expiry counts from `now_ms` or a later due time. Raises `Refused`."""
     if not (task.delay_s or task.at_ms or task.expires_s):
         return NO_TIMES
-    hour_ms = _due_ms(task, now_ms) if task.delay_s or task.at_ms else None
+    start_ms = _due_ms(task, now_ms) if task.delay_s or task.at_ms else None
     if not task.expires_s:
-        return Times(hour_ms)
+        return Times(start_ms)
     if not 0 < task.expires_s <= DUE_MAX_S:
         raise Refused(f"expires_s {task.expires_s:g}: use more than 0 and at most {DUE_MAX_S:g} s")
-    return Times(hour_ms, int(max(hour_ms or 0, now_ms) + task.expires_s * 1000))
+    return Times(start_ms, int(max(start_ms or 0, now_ms) + task.expires_s * 1000))
 
 
 def _due_ms(task: NewTask, now_ms: float) -> int:

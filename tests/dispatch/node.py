@@ -101,7 +101,7 @@ class Node:
             "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._orders,
             "lent": lender.keys or lender._loans,
             "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered(),
-            "sweep": queues._sweep.unsettled or queues._sweep._passes or queues._sweep.copied_busy,
+            "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,
             "tenants": queues.tenants._running or queues.tenants._overflow,
             "dispatcher": queues._dispatcher._queued,

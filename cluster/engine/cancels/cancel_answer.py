@@ -49,46 +49,51 @@ def silent(state: CancelsState, number: int, open_sessions: Collection[int]) -> 
     return [session for session in open_sessions if state.acknowledged.get(session, 0) < number]
 
 
-def may_be_marked(known: LedgerFacts, started: Mapping[int, int], whose: SessionLookup) -> bool:
+def may_be_marked(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:
     """Return whether a task may be marked as cancelled. Call this only after all open sessions have acknowledged.
 
     If true, the task is not running anywhere, and only an earlier attempt can have had an effect.
     """
-    if known.outcome is not None or known.key >= known.high_water:
+    if facts.outcome is not None or facts.key >= facts.high_water:
         return False
-    if known.claim is not None and (known.claim.standing() or known.key in started):
+    if facts.claim is not None and (facts.claim.standing() or facts.key in started):
         return False  # the next claim cancels the task, after its check if it has one
-    session = started.get(known.key)
-    return session is None or not whose(session)[1]
+    session = started.get(facts.key)
+    return session is None or not session_info(session)[1]
 
 
 def decide_answer(
-    known: LedgerFacts, started: Mapping[int, int], whose: SessionLookup, *, silent_nodes: Collection[str], attempt: int
+    facts: LedgerFacts,
+    started: Mapping[int, int],
+    session_info: SessionLookup,
+    *,
+    silent_nodes: Collection[str],
+    attempt: int,
 ) -> Cancellation:
     """Return the answer for the caller. `attempt` is the task's last attempt before the cancellation, or 0."""
-    key, claim = known.key, known.claim
-    node, is_open = whose(started[key]) if key in started else ("", False)
-    no_word = (
+    key, claim = facts.key, facts.claim
+    node, is_open = session_info(started[key]) if key in started else ("", False)
+    no_reply = (
         f"no reply from {', '.join(sorted(silent_nodes))}, where the task may be running; no other node will start it"
     )
-    if known.outcome is Outcome.CANCELLED and silent_nodes:
-        return Cancellation(key=key, state=CancelState.UNSURE, why=no_word)
-    if known.outcome is Outcome.CANCELLED:
+    if facts.outcome is Outcome.CANCELLED and silent_nodes:
+        return Cancellation(key=key, state=CancelState.UNSURE, why=no_reply)
+    if facts.outcome is Outcome.CANCELLED:
         return Cancellation(key=key, state=CancelState.CANCELLED, node=node or None, attempt=attempt)
-    if known.outcome is not None:
+    if facts.outcome is not None:
         return Cancellation(
-            key=key, state=CancelState.TOO_LATE, why=f"the task has already finished as {known.outcome}"
+            key=key, state=CancelState.TOO_LATE, why=f"the task has already finished as {facts.outcome}"
         )
-    if known.key >= known.high_water:
+    if facts.key >= facts.high_water:
         return Cancellation(key=key, state=CancelState.UNKNOWN, why="this key was never issued")
     if claim is not None and claim.standing():
-        node, is_open = whose(claim.session)
+        node, is_open = session_info(claim.session)
     if claim is not None and claim.state is ClaimState.IN_DOUBT:
         why = "it is unknown whether the task took effect; see `quorate doubt list`"
         return Cancellation(key=key, state=CancelState.IN_DOUBT, node=node or None, why=why)
     if is_open:
         return Cancellation(key=key, state=CancelState.RUNNING, node=node or None, attempt=attempt)
     if silent_nodes:
-        return Cancellation(key=key, state=CancelState.UNSURE, why=no_word)
+        return Cancellation(key=key, state=CancelState.UNSURE, why=no_reply)
     why = f"the task was started on {node or 'a node'}, which is gone; the node that takes it over will cancel it"
     return Cancellation(key=key, state=CancelState.UNSURE, node=node or None, why=why, attempt=attempt)

@@ -17,7 +17,7 @@ from quorate.cluster.engine.tables.cancels import KEYS_MAX, CancelRequest, Cance
 STOP_WAIT_S = 0.5  # the longest wait for a task to stop; a handler that does not catch the interrupt needs milliseconds
 
 # Returns the given keys that are in flight on this node, each with whether it is running or queued in the executor.
-InHand = Callable[[Iterable[int]], Mapping[int, bool]]
+InFlightLookup = Callable[[Iterable[int]], Mapping[int, bool]]
 
 
 class Interrupts(NamedTuple):
@@ -35,12 +35,12 @@ class CancelReport(NamedTuple):
 
 
 @dataclass(slots=True, kw_only=True)
-class _Withdrawn:
+class _CancelledTask:
     """A cancelled task in flight. It counts as started if it is still in flight at `until`."""
 
-    wish: CancelRequest
+    request: CancelRequest
     until: float
-    has_begun: bool = False
+    has_started: bool = False
     is_reported: bool = False
 
 
@@ -49,8 +49,8 @@ class CancelledTasks:
 
     def __init__(self) -> None:
         self._number = 0
-        self._keys: dict[int, _Withdrawn] = {}
-        self._begun: dict[int, None] = {}  # not reported yet
+        self._keys: dict[int, _CancelledTask] = {}
+        self._started: dict[int, None] = {}  # not reported yet
 
     def __contains__(self, key: int) -> bool:
         """Return whether the task was in flight when it was cancelled, and still is."""
@@ -63,54 +63,57 @@ class CancelledTasks:
 
     def ended(self, key: int) -> None:
         """Record the end of a run, which shows that the task had started."""
-        if (one := self._keys.get(key)) is not None:
-            one.has_begun = True
+        if (task := self._keys.get(key)) is not None:
+            task.has_started = True
 
-    def update(self, state: CancelsState, in_hand: InHand, now: float) -> Interrupts:
-        orders = Interrupts([], [])
+    def update(self, state: CancelsState, in_flight: InFlightLookup, now: float) -> Interrupts:
+        """Apply the current state of the cancels table, and return the runs to interrupt."""
+        interrupts = Interrupts([], [])
         if state.number != self._number:
             self._number = state.number
-            for key, runs in in_hand(state.unwanted).items():
-                self._take_back(key, runs, state.unwanted[key], orders, now)
+            for key, is_in_executor in in_flight(state.unwanted).items():
+                self._withdraw(key, is_in_executor, state.unwanted[key], interrupts, now)
         if self._keys:
-            self._settle(in_hand(self._keys), now)
-        return orders
+            self._settle(in_flight(self._keys), now)
+        return interrupts
 
     def report(self) -> CancelReport:
         """Return the report that may be proposed now. It stays the same until the state changes."""
-        open_numbers = [one.wish.number for one in self._keys.values() if not one.is_reported]
+        open_numbers = [task.request.number for task in self._keys.values() if not task.is_reported]
         number = min(open_numbers) - 1 if open_numbers else self._number
-        if len(self._begun) > KEYS_MAX:  # acknowledge nothing until all started keys are reported
-            return CancelReport(0, tuple(self._begun)[:KEYS_MAX])
-        return CancelReport(number, tuple(self._begun))
+        if len(self._started) > KEYS_MAX:  # acknowledge nothing until all started keys are reported
+            return CancelReport(0, tuple(self._started)[:KEYS_MAX])
+        return CancelReport(number, tuple(self._started))
 
     def reported(self, report: CancelReport) -> None:
         """Record that the ledger has committed the report."""
         for key in report.started:
-            self._begun.pop(key, None)
+            self._started.pop(key, None)
 
     def renewed(self) -> None:
         """Report the started tasks again, because the node has a new session."""
-        self._begun.update((key, None) for key, one in self._keys.items() if one.is_reported)
+        self._started.update((key, None) for key, task in self._keys.items() if task.is_reported)
 
-    def _take_back(self, key: int, runs: bool, wish: CancelRequest, orders: Interrupts, now: float) -> None:
+    def _withdraw(
+        self, key: int, is_in_executor: bool, request: CancelRequest, interrupts: Interrupts, now: float
+    ) -> None:
         before = self._keys.get(key)
-        if before is not None and (before.wish.is_forced or not wish.is_forced):
+        if before is not None and (before.request.is_forced or not request.is_forced):
             return
-        has_begun = before is not None and before.has_begun
-        self._keys[key] = _Withdrawn(wish=wish, until=now + STOP_WAIT_S, has_begun=has_begun)
-        if runs:
-            (orders.kill if wish.is_forced else orders.interrupt).append(key)
+        has_started = before is not None and before.has_started
+        self._keys[key] = _CancelledTask(request=request, until=now + STOP_WAIT_S, has_started=has_started)
+        if is_in_executor:
+            (interrupts.kill if request.is_forced else interrupts.interrupt).append(key)
 
-    def _settle(self, in_hand: Mapping[int, bool], now: float) -> None:
-        for key, one in list(self._keys.items()):
-            if key not in in_hand:
+    def _settle(self, in_flight: Mapping[int, bool], now: float) -> None:
+        for key, task in list(self._keys.items()):
+            if key not in in_flight:
                 del self._keys[key]
-            elif now >= one.until:
-                one.has_begun = True
+            elif now >= task.until:
+                task.has_started = True
             else:
                 continue
-            if not one.is_reported:
-                one.is_reported = True
-                if one.has_begun:
-                    self._begun[key] = None
+            if not task.is_reported:
+                task.is_reported = True
+                if task.has_started:
+                    self._started[key] = None

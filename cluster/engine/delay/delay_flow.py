@@ -1,5 +1,7 @@
 """Moves delayed tasks from tier to tier, and dispatches them when they are due (pure).
 
+A *tier* is a Kafka topic in which every record waits equally long (`values/log/delay_tiers.py`).
+
     read from a tier -> its wait is not over -> Pause the partition until then
                      -> due in 15 s or more  -> Move to the next tier
                      -> due sooner           -> heap
@@ -40,12 +42,12 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.delay_tiers import NEAR_S, leaves_ms, tier_s
 from quorate.cluster.values.log.queues import QueueId
 
-TOGETHER_MS = 250  # a record this close to the end of its wait moves now, because pausing discards the read-ahead
+MOVE_EARLY_MS = 250  # a record this close to the end of its wait moves now, because pausing discards the read-ahead
 MOVES_MAX = 10_000  # records sent and not acknowledged
 OPEN_OFFSETS_MAX = 200_000  # per partition; the heap may hold all of them
-ROOM_AGAIN_MS = 20  # the interval between checks for free capacity
-RESUME_AGAIN_MS = 2000  # the Kafka client can lose a seek, so it is repeated until the known record arrives
-CLOCKS_MS = 1000  # how far a previous owner's clock may have been ahead
+CAPACITY_POLL_MS = 20  # the interval between checks for free capacity
+RESUME_REPEAT_MS = 2000  # the Kafka client can lose a seek, so it is repeated until the known record arrives
+CLOCK_SKEW_MS = 1000  # how far a previous owner's clock may have been ahead
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,13 +107,13 @@ class DelayFlow:
 
     def __init__(
         self,
-        places: Routes,
+        routes: Routes,
         *,
         executed: Callable[[Sequence[int]], list[bool]],
         is_confirmed: Callable[[str], bool] = lambda _value: False,
         heap: DueHeap[_Waiting] | None = None,
     ) -> None:
-        self._places, self._executed, self._is_confirmed = places, executed, is_confirmed
+        self._routes, self._executed, self._is_confirmed = routes, executed, is_confirmed
         self._heap: DueHeap[_Waiting] = DueHeap() if heap is None else heap
         self._partitions: dict[TierPartition, _Partition] = {}
         self._moving = 0
@@ -137,10 +139,10 @@ class DelayFlow:
 
     def next_ms(self) -> int | None:
         """Return when `tick` should be called next."""
-        hours = [each.wakes_ms for each in self._partitions.values() if each.wakes_ms is not None]
+        times = [each.wakes_ms for each in self._partitions.values() if each.wakes_ms is not None]
         if self._heap.next_ms is not None:
-            hours.append(self._heap.next_ms)
-        return min(hours, default=None)
+            times.append(self._heap.next_ms)
+        return min(times, default=None)
 
     def assigned(
         self, tier_partition: TierPartition, wait_s: int | None, now_ms: int, *, is_clean: bool = False
@@ -203,8 +205,8 @@ class DelayFlow:
             elif delayed.due_ms - now_ms >= NEAR_S * 1000:
                 records.append((record, delayed))
             else:
-                out += self._wait(record, delayed)
-        return [*out, *self._climb(records, now_ms)]
+                out += self._add_to_heap(record, delayed)
+        return [*out, *self._move_to_next_tier(records, now_ms)]
 
     def tick(self, now_ms: int) -> list[Instruction]:
         """Fire the due tasks, and resume the partitions whose pause is over."""
@@ -217,13 +219,13 @@ class DelayFlow:
             del self._partitions[tier_partition]
         for tier_partition, partition in self._partitions.items():
             if partition.wakes_ms is not None and partition.wakes_ms <= now_ms:
-                if self._has_room(partition, 0):
+                if self._has_capacity(partition, 0):
                     partition.wakes_ms, partition.resumed_ms = None, now_ms
                     assert partition.next is not None
                     out.append(Resume(tier_partition=tier_partition, offset=partition.next))
                 else:
-                    partition.wakes_ms = now_ms + ROOM_AGAIN_MS
-            elif partition.resumed_ms is not None and partition.resumed_ms + RESUME_AGAIN_MS <= now_ms:
+                    partition.wakes_ms = now_ms + CAPACITY_POLL_MS
+            elif partition.resumed_ms is not None and partition.resumed_ms + RESUME_REPEAT_MS <= now_ms:
                 partition.resumed_ms = now_ms
                 assert partition.next is not None
                 out.append(Resume(tier_partition=tier_partition, offset=partition.next))
@@ -235,15 +237,15 @@ class DelayFlow:
         groups: dict[tuple[QueueId, bool], list[MovingRecord]] = {}
         for record, delayed in needed:
             partition = self._partitions[record.tier_partition]
-            is_taken_over = not partition.is_clean and delayed.due_ms <= partition.since_ms + CLOCKS_MS
-            group = self._places.queue(delayed), is_taken_over
+            is_taken_over = not partition.is_clean and delayed.due_ms <= partition.since_ms + CLOCK_SKEW_MS
+            group = self._routes.queue(delayed), is_taken_over
             groups.setdefault(group, []).append(record._replace(value=delayed.value))
         out: list[Instruction] = []
         for (queue, is_taken_over), records in groups.items():
-            here = self._places.room(queue, len(records))
-            if here:
-                out.append(RunHere(queue=queue, records=records[:here], is_taken_over=is_taken_over))
-            out += self.requeue(queue, records[here:])
+            local_count = self._routes.room(queue, len(records))
+            if local_count:
+                out.append(RunHere(queue=queue, records=records[:local_count], is_taken_over=is_taken_over))
+            out += self.requeue(queue, records[local_count:])
         return out
 
     def ran(self, records: Sequence[MovingRecord]) -> None:
@@ -254,7 +256,7 @@ class DelayFlow:
     def requeue(self, queue: QueueId, records: Sequence[MovingRecord]) -> list[Move]:
         """Move due tasks, whose values are envelopes, to the task topic."""
         header = header_of(queue)
-        return self._moves((self._places.tasks, record._replace(value=header + record.value)) for record in records)
+        return self._moves((self._routes.tasks, record._replace(value=header + record.value)) for record in records)
 
     def moves_acked(self, records: Iterable[MovingRecord]) -> None:
         """Complete the offsets of moved records that Kafka has acknowledged."""
@@ -271,12 +273,12 @@ class DelayFlow:
 
     def to_commit(self) -> list[tuple[TierPartition, int]]:
         """Return the offsets that have advanced since the last call of `committed`."""
-        whole = [
+        intact = [
             (tier_partition, partition)
             for tier_partition, partition in self._partitions.items()
             if not partition.is_truncated
         ]
-        found = [(tier_partition, partition.window.to_commit()) for tier_partition, partition in whole]
+        found = [(tier_partition, partition.window.to_commit()) for tier_partition, partition in intact]
         return [(tier_partition, offset) for tier_partition, offset in found if offset is not None]
 
     def committed(self, tier_partition: TierPartition, offset: int) -> None:
@@ -285,17 +287,17 @@ class DelayFlow:
         if partition is not None:
             partition.window.committed = offset
 
-    def _wait(self, record: MovingRecord, delayed: Delayed) -> list[Move]:
+    def _add_to_heap(self, record: MovingRecord, delayed: Delayed) -> list[Move]:
         """Put the task into the heap. An unreadable task is dead-lettered only here, since a newer node may read it."""
         try:
-            self._places.queue(delayed)
+            self._routes.queue(delayed)
         except RecordError as error:
             return [self._dead(record, error)]
         self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))
         return []
 
     def _wakes_ms(
-        self, partition: _Partition, raw: TierRecord, delayed: Delayed | RecordError, more: int, now_ms: int
+        self, partition: _Partition, raw: TierRecord, delayed: Delayed | RecordError, pending_moves: int, now_ms: int
     ) -> int | None:
         """Return until when to pause the partition, or None to process the record now.
 
@@ -303,18 +305,22 @@ class DelayFlow:
         """
         if partition.wait_s is not None and not isinstance(delayed, RecordError):
             leaves = min(leaves_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)
-            if leaves > now_ms + TOGETHER_MS:
+            if leaves > now_ms + MOVE_EARLY_MS:
                 return leaves
-        return None if self._has_room(partition, more) else now_ms + ROOM_AGAIN_MS
+        return None if self._has_capacity(partition, pending_moves) else now_ms + CAPACITY_POLL_MS
 
-    def _has_room(self, partition: _Partition, more: int) -> bool:
-        return not self._heap.is_full and self._moving + more < MOVES_MAX and len(partition.window) < OPEN_OFFSETS_MAX
+    def _has_capacity(self, partition: _Partition, pending_moves: int) -> bool:
+        return (
+            not self._heap.is_full
+            and self._moving + pending_moves < MOVES_MAX
+            and len(partition.window) < OPEN_OFFSETS_MAX
+        )
 
-    def _climb(self, records: Sequence[tuple[MovingRecord, Delayed]], now_ms: int) -> list[Move]:
+    def _move_to_next_tier(self, records: Sequence[tuple[MovingRecord, Delayed]], now_ms: int) -> list[Move]:
         needed = self._still_needed(records)
         self.counters["climbed"] += len(needed)
         return self._moves(
-            (self._places.tier(tier_s(delayed.due_ms - now_ms) or NEAR_S), record) for record, delayed in needed
+            (self._routes.tier(tier_s(delayed.due_ms - now_ms) or NEAR_S), record) for record, delayed in needed
         )
 
     def _still_needed(self, records: Sequence[tuple[MovingRecord, Delayed]]) -> list[tuple[MovingRecord, Delayed]]:
@@ -339,7 +345,7 @@ class DelayFlow:
 
     def _dead(self, record: MovingRecord, error: RecordError) -> Move:
         self.counters["undecodable"] += 1
-        topic, value = self._places.dead(str(error), record.value)
+        topic, value = self._routes.dead(str(error), record.value)
         self._count_move(record, 1)
         return Move(topic=topic, records=[record._replace(value=value)])
 

@@ -1,8 +1,8 @@
 """Tracks due tasks that run on this node while their records are still on a delay tier (pure).
 
 A tier's partition holds the tasks of all handlers, so one slow task must not hold back its committed offset for long.
-Tasks of one queue that start within a few seconds share a `RecordPlace`. After ten seconds, or in a handover, the place
-is *given up*: its running tasks are claimed, and each claimed task's record then moves to the task topic.
+Tasks of one queue that start within a few seconds form a batch, which a `RecordPlace` identifies. After ten seconds, or
+in a handover, the batch is *given up*: its running tasks are claimed, and their records then move to the task topic.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPa
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordPlace, Source
 
-SHARED_S = 5.0
-GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the place
+SHARED_S = 5.0  # how long a batch accepts further tasks
+GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the batch
 
 
 @dataclass(slots=True)
@@ -27,12 +27,12 @@ class _Batch:
 
 
 class DueRuns:
-    """The open records by place. Its length is the number of open records."""
+    """The open records by batch. Its length is the number of open records."""
 
     def __init__(self) -> None:
         self._batches: dict[RecordPlace, _Batch] = {}
         self._newest: dict[tuple[QueueId, TierPartition], RecordPlace] = {}
-        self._places = self._open = 0
+        self._batch_count = self._open = 0
 
     def __len__(self) -> int:
         return self._open
@@ -42,12 +42,12 @@ class DueRuns:
         return {place.partition for place, batch in self._batches.items() if batch.open}
 
     def begin(self, queue: QueueId, records: Sequence[MovingRecord], now: float) -> RecordPlace:
-        """Open records of one partition, and return their place."""
+        """Open records of one partition, and return the ID of their batch."""
         tier_partition = records[0].tier_partition
         place = self._newest.get((queue, tier_partition))
         if place is None or now >= self._batches[place].since + SHARED_S:
-            self._places += 1
-            place = RecordPlace(queue, tier_partition.topic, tier_partition.partition, self._places, Source.TIER)
+            self._batch_count += 1
+            place = RecordPlace(queue, tier_partition.topic, tier_partition.partition, self._batch_count, Source.TIER)
             self._newest[queue, tier_partition], self._batches[place] = place, _Batch(tier_partition, now)
         self._batches[place].open.update((record.offset, record) for record in records)
         self._open += len(records)
@@ -61,7 +61,7 @@ class DueRuns:
         return ended
 
     def give_up(self, now: float, leaving: Collection[int] = ()) -> list[RecordPlace]:
-        """Return, once each, the places with open records that are old or have a partition number in `leaving`."""
+        """Return, once each, the batches with open records that are old or have a partition number in `leaving`."""
         given_up = []
         for place, batch in list(self._batches.items()):
             if now >= batch.since + GIVEN_UP_AFTER_S or place.partition in leaving:
@@ -73,7 +73,7 @@ class DueRuns:
         return given_up
 
     def given_up(self) -> list[tuple[RecordPlace, MovingRecord]]:
-        """Return the open records of the places that were given up."""
+        """Return the open records of the batches that were given up."""
         return [
             (place, record)
             for place, batch in self._batches.items()
@@ -82,7 +82,7 @@ class DueRuns:
         ]
 
     def drop(self, number: int) -> list[RecordPlace]:
-        """Forget a lost partition number. Return its places with open records that were not given up before."""
+        """Forget a lost partition number. Return its batches with open records that were not given up before."""
         given_up = self.give_up(float("-inf"), [number])
         for place in [place for place in self._batches if place.partition == number]:
             self._forget(place)

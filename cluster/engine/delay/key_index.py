@@ -35,16 +35,16 @@ class KeyIndex:
         """Return the number of indexed records."""
         return sum(len(chunk.keys) for chunks in self._chunks.values() for chunk in chunks)
 
-    def unread(self, place: PartitionId, first: int, end: int) -> Span:
+    def unread(self, partition: PartitionId, first: int, end: int) -> Span:
         """Return the part of the offsets `[first, end)` that is not indexed yet, and drop the chunks below `first`."""
-        chunks = self._chunks.setdefault(place, deque())
+        chunks = self._chunks.setdefault(partition, deque())
         while chunks and chunks[0].stop <= first:
             chunks.popleft()
         return Span(max(first, chunks[-1].stop) if chunks else first, end)
 
-    def read(self, place: PartitionId, keys: Sequence[int], span: Span) -> None:
+    def read(self, partition: PartitionId, keys: Sequence[int], span: Span) -> None:
         """Index the keys in `span`, which must follow the partition's previously indexed offsets."""
-        chunks = self._chunks.setdefault(place, deque())
+        chunks = self._chunks.setdefault(partition, deque())
         if chunks and len(chunks[-1].keys) + len(keys) <= CHUNK_RECORDS:
             chunks[-1].keys |= BitMap64(keys)
             chunks[-1].stop = span.stop
@@ -55,10 +55,10 @@ class KeyIndex:
         """Return the offset ranges that contain these keys, in order. Nearby ranges are merged."""
         wanted = BitMap64(keys)
         found: dict[PartitionId, list[Span]] = {}
-        for place, chunks in self._chunks.items():
+        for partition, chunks in self._chunks.items():
             for chunk in chunks:
                 if not chunk.keys.isdisjoint(wanted):
-                    spans = found.setdefault(place, [])
+                    spans = found.setdefault(partition, [])
                     first = chunk.first
                     if spans and first - spans[-1].stop <= NEAR_RECORDS:
                         first = spans.pop().first

@@ -1,4 +1,4 @@
-"""Chooses the queue from which the next tasks are taken whenever the executor has room.
+"""Chooses the queue from which the next tasks are taken whenever the executor has free capacity.
 
 Among the queues that compete for the same worker slots, the order is:
 
@@ -6,8 +6,8 @@ Among the queues that compete for the same worker slots, the order is:
 2. The handler that has used the least worker time.
 3. Within that handler, the tenant that has used the least worker time.
 
-A queue that is paused, at a limit or without a handler is skipped and takes nothing from the others. The dispatcher does
-not know where a queue's tasks are. They may be in this node's index or on offer from another node.
+A queue that is paused, at a limit or without a handler is skipped and takes nothing from the others. The dispatcher
+does not know where a queue's tasks are. They may be in this node's index or on offer from another node.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from quorate.cluster.values.log.topics import QUEUES
 
 LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
 LOWER_SHARE = 1 / 8
-QUANTUM_S = 0.002  # of work that one queue gets before its competitors are considered again
+QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors are considered again
 
 
 @dataclass(slots=True)
-class _Usage:
+class _WorkerTime:
     """Worker time by name, for start-time fair queueing. A name that was idle starts at the clock, without credit."""
 
     used_s: dict[str, float] = field(default_factory=dict)
@@ -42,25 +42,29 @@ class _Usage:
 
 
 @dataclass(slots=True, eq=False)
-class _Work:
+class _Candidate:
     """The queues of one handler, kind and priority, as a heap ordered by their tenants' worker time."""
 
-    example: QueueId
+    example: QueueId  # any one of the queues
     level: int
-    tenants: _Usage
+    tenants: _WorkerTime
     heap: list[tuple[float, int, QueueId]] = field(default_factory=list)
 
     def first(self) -> QueueId:
+        """Return the queue whose tenant has used the least worker time, after updating outdated heap entries."""
         while (used_s := self.tenants.used_s.get(self.heap[0][2].tenant, 0.0)) > self.heap[0][0]:
             heapreplace(self.heap, (used_s, *self.heap[0][1:]))
         return self.heap[0][2]
 
 
 @dataclass(slots=True)
-class _Group:
-    """The accounts of works that share worker slots, by priority level."""
+class _SlotGroup:
+    """The accounts of the candidates that share worker slots, by priority level.
 
-    handlers: list[_Usage] = field(default_factory=lambda: [_Usage() for _ in QUEUES])
+    `handlers` has the worker time that each handler has used, and `owed_s` the time that a lower priority has earned.
+    """
+
+    handlers: list[_WorkerTime] = field(default_factory=lambda: [_WorkerTime() for _ in QUEUES])
     owed_s: list[float] = field(default_factory=lambda: [0.0] * len(QUEUES))
 
 
@@ -68,11 +72,11 @@ class Dispatcher:
     """The queues that may have tasks, and the worker time that their handlers and tenants have used."""
 
     def __init__(self) -> None:
-        self._works: dict[Hashable, _Work] = {}
+        self._candidates: dict[Hashable, _Candidate] = {}
         self._queued: set[QueueId] = set()
-        self._tenants: dict[tuple[str, str], _Usage] = {}  # by handler and priority
-        self._groups: dict[Hashable, _Group] = {}
-        self._stamps = count()
+        self._tenants: dict[tuple[str, str], _WorkerTime] = {}  # by handler and priority
+        self._groups: dict[Hashable, _SlotGroup] = {}
+        self._tie_breakers = count()
 
     def __bool__(self) -> bool:
         return bool(self._queued)
@@ -83,11 +87,11 @@ class Dispatcher:
             return
         self._queued.add(queue)
         name = queue.handler, queue.kind, queue.priority, queue.call
-        work = self._works.get(name)
-        if work is None:
-            tenants = self._tenants.setdefault((queue.handler, queue.priority), _Usage())
-            work = self._works[name] = _Work(queue, LEVELS[queue.priority], tenants)
-        heappush(work.heap, (work.tenants.start_s(queue.tenant), next(self._stamps), queue))
+        candidate = self._candidates.get(name)
+        if candidate is None:
+            tenants = self._tenants.setdefault((queue.handler, queue.priority), _WorkerTime())
+            candidate = self._candidates[name] = _Candidate(queue, LEVELS[queue.priority], tenants)
+        heappush(candidate.heap, (candidate.tenants.start_s(queue.tenant), next(self._tie_breakers), queue))
 
     def correct(self, queue: QueueId, extra_s: float) -> None:
         """Charge a tenant for the time by which a task ran longer than its handler's mean, or refund the difference."""
@@ -96,68 +100,80 @@ class Dispatcher:
             tenants.used_s[queue.tenant] += extra_s
 
     def run(self, slots: Slots, may_run: Callable[[QueueId], bool], take: Callable[[QueueId, int], int]) -> None:
-        """Fill the executor's room. `take(queue, count)` starts up to `count` tasks and returns how many it started."""
-        groups: dict[tuple[bool, Hashable], list[_Work]] = {}
-        for work in self._works.values():
-            handler, kind = work.example[:2]
-            if work.heap and slots.room(handler, kind) > 0 and may_run(work.example):
-                groups.setdefault((slots.is_long(handler, kind), slots.group(handler, kind)), []).append(work)
+        """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many."""
+        groups: dict[tuple[bool, Hashable], list[_Candidate]] = {}
+        for candidate in self._candidates.values():
+            handler, kind = candidate.example[:2]
+            if candidate.heap and slots.room(handler, kind) > 0 and may_run(candidate.example):
+                groups.setdefault((slots.is_long(handler, kind), slots.group(handler, kind)), []).append(candidate)
         for name in sorted(groups, key=lambda name: name[0]):
-            group, works = self._groups.get(name) or self._groups.setdefault(name, _Group()), groups[name]
-            while works:
-                work = self._choose(group, works, slots)
-                if not self._serve(group, work, works, slots, take):
-                    works.remove(work)
+            group, candidates = self._groups.get(name) or self._groups.setdefault(name, _SlotGroup()), groups[name]
+            while candidates:
+                candidate = self._choose(group, candidates, slots)
+                if not self._serve(group, candidate, candidates, slots, take):
+                    candidates.remove(candidate)
 
     def prune(self, has_tasks: Callable[[QueueId], bool]) -> None:
         """Forget queues that were emptied elsewhere, and the accounts of handlers and tenants without tasks."""
         self._queued = set(filter(has_tasks, self._queued))
-        for work in self._works.values():
-            work.heap = [entry for entry in work.heap if entry[2] in self._queued]
-            heapify(work.heap)
-        self._works = {name: work for name, work in self._works.items() if work.heap}
+        for candidate in self._candidates.values():
+            candidate.heap = [entry for entry in candidate.heap if entry[2] in self._queued]
+            heapify(candidate.heap)
+        self._candidates = {name: candidate for name, candidate in self._candidates.items() if candidate.heap}
         active = {(queue.handler, queue.priority, queue.tenant) for queue in self._queued}
-        self._tenants = {(work.example.handler, work.example.priority): work.tenants for work in self._works.values()}
+        self._tenants = {
+            (candidate.example.handler, candidate.example.priority): candidate.tenants
+            for candidate in self._candidates.values()
+        }
         for name, usage in self._tenants.items():
             usage.used_s = {tenant: used_s for tenant, used_s in usage.used_s.items() if (*name, tenant) in active}
-        if not self._works:
+        if not self._candidates:
             self._groups.clear()
 
-    def _choose(self, group: _Group, works: list[_Work], slots: Slots) -> _Work:
-        if len(works) == 1:
-            return works[0]
-        best: dict[int, tuple[tuple[float, float, int], _Work]] = {}
-        for work in works:
-            work.first()
-            rank = group.handlers[work.level].start_s(work.example.handler), *work.heap[0][:2]
-            if work.level not in best or rank < best[work.level][0]:
-                best[work.level] = rank, work
+    def _choose(self, group: _SlotGroup, candidates: list[_Candidate], slots: Slots) -> _Candidate:
+        """Return the best candidate of the highest priority, unless a lower priority has earned the time for a task."""
+        if len(candidates) == 1:
+            return candidates[0]
+        best: dict[int, tuple[tuple[float, float, int], _Candidate]] = {}
+        for candidate in candidates:
+            candidate.first()
+            rank = group.handlers[candidate.level].start_s(candidate.example.handler), *candidate.heap[0][:2]
+            if candidate.level not in best or rank < best[candidate.level][0]:
+                best[candidate.level] = rank, candidate
         highest, *lower = (best[level][1] for level in sorted(best))
-        return next((work for work in lower if group.owed_s[work.level] >= slots.mean_s(*work.example[:2])), highest)
+        return next(
+            (candidate for candidate in lower if group.owed_s[candidate.level] >= slots.mean_s(*candidate.example[:2])),
+            highest,
+        )
 
     def _serve(
-        self, group: _Group, work: _Work, works: list[_Work], slots: Slots, take: Callable[[QueueId, int], int]
+        self,
+        group: _SlotGroup,
+        candidate: _Candidate,
+        candidates: list[_Candidate],
+        slots: Slots,
+        take: Callable[[QueueId, int], int],
     ) -> bool:
-        """Take tasks from the work's first queue. Return whether the work may yield more."""
-        queue = work.first()
-        room, mean_s = slots.room(queue.handler, queue.kind), slots.mean_s(queue.handler, queue.kind)
-        if room <= 0:
+        """Take tasks from the candidate's first queue. Return whether the candidate may yield more."""
+        queue = candidate.first()
+        wanted, mean_s = slots.room(queue.handler, queue.kind), slots.mean_s(queue.handler, queue.kind)
+        if wanted <= 0:
             return False
-        levels = {other.level for other in works}
-        if len(works) > 1 or len(work.heap) > 1:
-            quantum_s = QUANTUM_S if work.level == min(levels) else min(QUANTUM_S, group.owed_s[work.level])
-            room = min(room, max(1, int(quantum_s / mean_s)))
-        taken = take(queue, room)
+        levels = {other.level for other in candidates}
+        if len(candidates) > 1 or len(candidate.heap) > 1:
+            quantum_s = QUANTUM_S if candidate.level == min(levels) else min(QUANTUM_S, group.owed_s[candidate.level])
+            wanted = min(wanted, max(1, int(quantum_s / mean_s)))
+        taken = take(queue, wanted)
         if not taken:
-            self._queued.remove(heappop(work.heap)[2])
-            return bool(work.heap)
+            self._queued.remove(heappop(candidate.heap)[2])
+            return bool(candidate.heap)
         slots.reserve(queue.handler, queue.kind, taken)
         work_s = taken * mean_s
-        work.tenants.charge(queue.tenant, work_s)
-        heapreplace(work.heap, (work.tenants.start_s(queue.tenant), next(self._stamps), queue))
-        group.handlers[work.level].charge(queue.handler, work_s)
-        group.owed_s[work.level] = max(0.0, group.owed_s[work.level] - work_s)
+        candidate.tenants.charge(queue.tenant, work_s)
+        heapreplace(candidate.heap, (candidate.tenants.start_s(queue.tenant), next(self._tie_breakers), queue))
+        group.handlers[candidate.level].charge(queue.handler, work_s)
+        group.owed_s[candidate.level] = max(0.0, group.owed_s[candidate.level] - work_s)
         for level in levels:
-            if level > work.level:
+            if level > candidate.level:
                 group.owed_s[level] += work_s * LOWER_SHARE
         return True

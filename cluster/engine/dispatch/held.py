@@ -1,4 +1,4 @@
-"""Records that cannot be dispatched because their key is busy: claimed by another session, in doubt, or in flight.
+"""Holds records that cannot be dispatched because their key is claimed by another session, in doubt, or in flight.
 
 They wait outside their queues, and the local replica of the ledger is polled for them, which costs no network traffic.
 """
@@ -23,15 +23,15 @@ Entry = tuple[RecordPlace, int]  # a record's place and offset
 def blocked_keys(claims: Collection[Claim], ledger: Ledger, *, own_is_free: bool) -> set[int]:
     """Return the keys that are in doubt or held by an open session.
 
-    With `own_is_free`, claims of this node's session do not count, because its lifecycle core knows what to do with them.
+    With `own_is_free`, claims of this node's session do not count, because `TaskLife` resolves those itself.
     """
-    standing = [claim for claim in claims if claim.standing()]
-    if not standing:
+    active = [claim for claim in claims if claim.standing()]
+    if not active:
         return set()
     holders = {session.number for session in ledger.sessions() if session.open}
     if own_is_free:
         holders.discard(ledger.session or 0)
-    return {claim.key for claim in standing if claim.state is ClaimState.IN_DOUBT or claim.session in holders}
+    return {claim.key for claim in active if claim.state is ClaimState.IN_DOUBT or claim.session in holders}
 
 
 class HeldRecords:
@@ -61,7 +61,7 @@ class HeldRecords:
         self.counts[place] += 1
 
     def discard(self, keys: Iterable[int], is_gone: Callable[[Entry], bool]) -> None:
-        """Forget the chosen records of these keys."""
+        """Forget those records of these keys for which `is_gone` returns true."""
         for key in keys:
             by_key = self._polled if key in self._polled else self._in_doubt
             entries = by_key.get(key, [])

@@ -1,8 +1,9 @@
 """The index of all unfinished tasks in the partitions that a node owns, and the cache of their bodies.
 
-A waiting task costs a few bits or bytes in roaring bitmaps. Bodies are cached as they are scanned. When the cache is
-full, they are dropped from the tails of the deepest queues, so a short queue never waits for Kafka. Dropped bodies are
-read again in ranges, shortly before the dispatcher needs them.
+The index has a `Subqueue` for each queue and partition, in which a waiting task costs a few bits or bytes of a roaring
+bitmap. Bodies are cached as they are scanned. When the cache is full, they are dropped from the tails of the deepest
+queues, so a short queue never waits for Kafka. Dropped bodies are read again in ranges, shortly before the dispatcher
+needs them.
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ class Index:
 
     Attributes:
         partitions: The partitions by assignment number.
-        queues: The lines of each queue by assignment number, grouped by handler and priority.
+        queues: The subqueues of each queue by assignment number, grouped by handler and priority.
         waiting: The number of waiting tasks by handler and kind.
-        woken: Queues that have gained tasks or bodies. The caller takes them out.
-        to_prefetch: Lines that may need bodies, in the order in which they asked.
+        woken: Queues that have gained tasks or bodies. The caller clears this.
+        to_prefetch: Subqueues that may need bodies, in the order in which they asked.
     """
 
     def __init__(self, cache_bytes: int) -> None:
@@ -57,7 +58,7 @@ class Index:
         return None if partition is None else partition.subqueues.get(place.queue)
 
     def subqueues_of(self, queue: QueueId) -> list[Subqueue]:
-        """Return the lines of a queue from which tasks may be taken."""
+        """Return the subqueues of a queue from which tasks may be taken."""
         subqueues = self.queues.get((queue.handler, queue.priority), {}).get(queue, {})
         return [subqueue for assignment, subqueue in subqueues.items() if not self.partitions[assignment].is_leaving]
 
@@ -163,7 +164,7 @@ class Index:
         return records
 
     def take_waiting(self, subqueue: Subqueue, offsets: Sequence[int]) -> BitMap64:
-        """Take those of these offsets that are waiting, wherever they are in the line, and return them."""
+        """Take those of these offsets that are waiting, wherever they are in the subqueue, and return them."""
         cached_bytes = subqueue.cached_bytes
         found = subqueue.remove_waiting(BitMap64(offsets))
         self.cached_bytes += subqueue.cached_bytes - cached_bytes
@@ -208,7 +209,7 @@ class Index:
             self._fill(subqueue, among(group, subqueue.uncached), now)
 
     def fill(self, subqueue: Subqueue, fetched: Fetched, now: float) -> Vanished | None:
-        """Cache bodies that were read for a line. Other lines that are being served keep theirs from the same range."""
+        """Cache bodies that were read for a subqueue. Other active subqueues keep theirs from the same range."""
         partition = self.partitions.get(subqueue.place.assignment)
         if partition is None:
             return None
@@ -218,7 +219,7 @@ class Index:
             other = partition.subqueues.get(group.queue)
             if other is subqueue:
                 missing -= BitMap64(group.offsets)
-            if other is not None and (other is subqueue or _shares(other, first)):
+            if other is not None and (other is subqueue or _wants_range(other, first)):
                 self._fill(other, among(group, other.uncached), now)
         missing &= subqueue.uncached
         if missing:
@@ -228,7 +229,7 @@ class Index:
         return Vanished(subqueue.place, len(missing)) if missing else None
 
     def trim_cache(self, now: float) -> None:
-        """If the cache exceeds its budget, drop bodies from the tails of the lines that have the most."""
+        """If the cache exceeds its budget, drop bodies from the tails of the subqueues that have the most."""
         if self.cached_bytes <= self.cache_bytes or now < self._evict_s:
             return
         for subqueue in sorted(self.subqueues(), key=attrgetter("cached_bytes"), reverse=True):
@@ -273,15 +274,15 @@ class Index:
 
     def _count(self, subqueue: Subqueue, change: int) -> None:
         queue = subqueue.place.queue
-        work = queue.handler, queue.kind
-        self.waiting[work] += change
-        if not self.waiting[work]:
-            del self.waiting[work]
+        handler_kind = queue.handler, queue.kind
+        self.waiting[handler_kind] += change
+        if not self.waiting[handler_kind]:
+            del self.waiting[handler_kind]
         if change > 0:
             self.woken[queue] = None
 
 
-def _shares(subqueue: Subqueue, first: int) -> bool:
-    """Return whether a line should keep bodies from a range that was read for another line, starting at `first`."""
+def _wants_range(subqueue: Subqueue, first: int) -> bool:
+    """Return whether a subqueue should keep bodies from a range, starting at `first`, that was read for another."""
     is_next = bool(subqueue.uncached) and subqueue.uncached.min() >= first
     return is_next and subqueue.cached < 4 * subqueue.read_ahead and subqueue.cached_bytes < PREFETCH_BYTES

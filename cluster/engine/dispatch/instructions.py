@@ -1,4 +1,7 @@
-"""What `TaskQueues` asks its shell to do, and what it needs to know about the node."""
+"""The interface between `TaskQueues` (`task_queues.py`) and the flow thread that drives it.
+
+It consists of the instructions that `TaskQueues` returns, and the protocols through which it reads the node's state.
+"""
 
 from __future__ import annotations
 

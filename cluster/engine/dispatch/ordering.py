@@ -1,8 +1,9 @@
 """Keeps tasks with an order key from being dispatched or lent before their turn.
 
-The order table in the ledger (`tables/task_order.py`) says whose turn it is. A record that is taken from the index too
-early waits here, outside its queue, so it delays no other order. For each order, only the key at its head is watched.
-When that key is executed, the record of the next one goes back to the front of its queue.
+An *order* is the list of the tasks that share an order key. It is stored in the ledger (`tables/task_order.py`), and
+only its *head*, the first unfinished task, may start. A record that is taken from the index too early waits here,
+outside its queue, so it delays no other order. Only the head of each order is watched. When it is executed, the record
+of the next task goes back to the front of its queue.
 
 Ordered tasks are always claimed. A task is therefore marked only after every run of it has stopped, also on a node that
 was suspended, and its successor cannot overlap with it.
@@ -29,12 +30,12 @@ from quorate.cluster.values.log.records import RawRecords, RecordPlace
 LOOKAHEAD = 500  # records to take at a time while none of them may start
 POLL_S = (0.002, 0.05)  # shortly after a change, and when nothing has happened for a while
 POLL_S_PER_ORDER = 2e-6
-POLL_S_PER_UNSETTLED = 5e-5
+POLL_S_PER_UNSTABLE_ORDER = 5e-5
 REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5
 CACHE_SHARE = 1 / 8  # of the body cache's budget; further bodies are read from Kafka when their turn comes
 
 
-class _Waiting(NamedTuple):
+class _BlockedRecord(NamedTuple):
     """A record that waits for its turn. `value` is empty if the body was dropped."""
 
     order: int
@@ -52,24 +53,24 @@ class Ordering:
 
     def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
         self._index, self._ledger, self._table = index, ledger, table
-        self._records: dict[RecordPlace, dict[int, _Waiting]] = {}  # by offset, roughly oldest first
-        self._places: dict[int, list[tuple[RecordPlace, int]]] = {}  # by key
+        self._records: dict[RecordPlace, dict[int, _BlockedRecord]] = {}  # by offset, roughly oldest first
+        self._locations: dict[int, list[tuple[RecordPlace, int]]] = {}  # by key
         self._orders: Counter[int] = Counter()
         self._heads: dict[int, int] = {}  # by order
-        self._unsettled: set[int] = set()  # orders whose head can change without being executed
+        self._unstable: set[int] = set()  # orders whose head can change without being executed
         self._unconfirmed: dict[tuple[int, int], float] = {}  # pairs of order and key, and since when
         self._changed_s = self._poll_s = self._review_s = 0.0
         self.cached_bytes = 0
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._locations)
 
     @property
     def next_poll_s(self) -> float | None:
-        return self._poll_s if self._places else None
+        return self._poll_s if self._locations else None
 
     def waiting_in(self, place: RecordPlace) -> tuple[int, int]:
-        """Return how many records of a line wait here, and when the oldest was submitted."""
+        """Return how many records of a subqueue wait here, and when the oldest was submitted."""
         records = self._records.get(place)
         return (len(records), next(iter(records.values())).submitted_ms) if records else (0, 0)
 
@@ -78,15 +79,15 @@ class Ordering:
         records = self._index.take(queue, count, bytes_max, now, wall_ms)
         if records is None or not queue.ordered:
             return records
-        records = self._in_turn(records, now)
+        records = self._hold_back_early(records, now)
         if records.offsets or (more := self._index.take(queue, LOOKAHEAD, bytes_max, now, wall_ms)) is None:
             return records
-        more = self._in_turn(more, now)
+        more = self._hold_back_early(more, now)
         surplus = RecordGroup(queue, more.offsets[count:], more.keys[count:], more.values[count:])
         self._index.restore(more.place, surplus, now)
         return more.only(range(min(count, len(more.offsets))))
 
-    def remove(self, place: RecordPlace, offsets: Iterable[int]) -> dict[int, _Waiting]:
+    def remove(self, place: RecordPlace, offsets: Iterable[int]) -> dict[int, _BlockedRecord]:
         """Forget those of these records that wait here, and return them by offset. They remain taken."""
         records = self._records.get(place, {})
         removed = {offset: records.pop(offset) for offset in offsets if offset in records}
@@ -94,14 +95,14 @@ class Ordering:
             self._records.pop(place, None)
         for offset, (order, key, value, _) in removed.items():
             self.cached_bytes -= len(value)
-            self._places[key].remove((place, offset))
-            if not self._places[key]:
-                del self._places[key]
+            self._locations[key].remove((place, offset))
+            if not self._locations[key]:
+                del self._locations[key]
             self._orders[order] -= 1
             if not self._orders[order]:
                 del self._orders[order]
                 self._heads.pop(order, None)
-                self._unsettled.discard(order)
+                self._unstable.discard(order)
         return removed
 
     def close(self, assignment: int) -> None:
@@ -115,41 +116,43 @@ class Ordering:
 
     def poll(self, now: float) -> list[Propose]:
         """Return the records whose turn has come to the index, and complete those whose keys are executed."""
-        if now < self._poll_s or not self._places:
+        if now < self._poll_s or not self._locations:
             return []
         moved = compress(self._heads, self._ledger.executed(list(self._heads.values())))
-        heads = [self._watch(order) for order in {*moved, *self._unsettled}]
+        heads = [self._refresh_head(order) for order in {*moved, *self._unstable}]
         for place, records in self._remove_keys(heads).items():
             self._changed_s = now
-            self._index.give_back(place, [offset for offset, one in records.items() if not one.value])
-            rows = sorted((offset, encode_key(one.key), one.value) for offset, one in records.items() if one.value)
+            self._index.give_back(place, [offset for offset, record in records.items() if not record.value])
+            rows = sorted(
+                (offset, encode_key(record.key), record.value) for offset, record in records.items() if record.value
+            )
             if rows:
                 self._index.restore(place, RecordGroup(place.queue, *zip(*rows, strict=True)), now)
         self._poll_s = now + min(max(POLL_S[0], (now - self._changed_s) / 10), POLL_S[1]) + self._poll_cost_s()
         return self._review(now) if now >= self._review_s else []
 
     def _poll_cost_s(self) -> float:
-        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_UNSETTLED * len(self._unsettled)
+        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_UNSTABLE_ORDER * len(self._unstable)
 
     def _review(self, now: float) -> list[Propose]:
         """Complete records that were cancelled or run elsewhere, and confirm the keys that their submit has not."""
-        self._review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._places)
-        keys = list(self._places)
+        self._review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
+        keys = list(self._locations)
         for place, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(place, list(records))
         listed = cache(self._table.listed)
         self._unconfirmed = {
             (order, key): since_s
             for (order, key), since_s in self._unconfirmed.items()
-            if key in self._places and key not in listed(order)
+            if key in self._locations and key not in listed(order)
         }
         overdue = [pair for pair, since_s in self._unconfirmed.items() if now - since_s >= REVIEW_S]
         return [Propose(confirm(overdue[:PAIRS_MAX]))] if overdue else []
 
-    def _in_turn(self, records: RawRecords, now: float) -> RawRecords:
+    def _hold_back_early(self, records: RawRecords, now: float) -> RawRecords:
         """Keep the records that must wait, and return the others. Damaged records pass, to be dead-lettered."""
         keys, positions = keys_or_zeros(records.keys), []
-        state = cache(self._state)
+        state = cache(self._head_and_keys)
         for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
             try:
                 envelope = decode_envelope(value)
@@ -159,29 +162,29 @@ class Ordering:
             if not order or (head := state(order)[0]) == key:
                 positions.append(at)
                 continue
-            self._add(records.place, offset, _Waiting(order, key, value, envelope.submitted_ms))
-            self._note_head(order, head)
+            self._add(records.place, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
+            self._start_watching(order, head)
             if key not in state(order)[1]:
                 self._unconfirmed.setdefault((order, key), now)
                 self.hurry(now)
         return records.only(positions)
 
-    def _add(self, place: RecordPlace, offset: int, record: _Waiting) -> None:
+    def _add(self, place: RecordPlace, offset: int, record: _BlockedRecord) -> None:
         if self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes:
             record = record._replace(value=b"")
         self._records.setdefault(place, {})[offset] = record
-        self._places.setdefault(record.key, []).append((place, offset))
+        self._locations.setdefault(record.key, []).append((place, offset))
         self._orders[record.order] += 1
         self.cached_bytes += len(record.value)
 
-    def _remove_keys(self, keys: Iterable[int]) -> dict[RecordPlace, dict[int, _Waiting]]:
+    def _remove_keys(self, keys: Iterable[int]) -> dict[RecordPlace, dict[int, _BlockedRecord]]:
         offsets: dict[RecordPlace, list[int]] = {}
         for key in keys:
-            for place, offset in self._places.get(key, ()):
+            for place, offset in self._locations.get(key, ()):
                 offsets.setdefault(place, []).append(offset)
-        return {place: self.remove(place, some) for place, some in offsets.items()}
+        return {place: self.remove(place, chosen) for place, chosen in offsets.items()}
 
-    def _state(self, order: int) -> tuple[int, KeyList]:
+    def _head_and_keys(self, order: int) -> tuple[int, KeyList]:
         listed = self._table.listed(order)
         return self._head(listed), listed
 
@@ -190,20 +193,20 @@ class Ordering:
         first = listed.first_unfinished(self._ledger.executed)
         return max(0, listed[first]) if first < len(listed) else 0
 
-    def _watch(self, order: int) -> int:
+    def _refresh_head(self, order: int) -> int:
         head = self._heads[order] = self._head(self._table.listed(order))
         if head:
-            self._unsettled.discard(order)
+            self._unstable.discard(order)
         else:
             del self._heads[order]
-            self._unsettled.add(order)
+            self._unstable.add(order)
         return head
 
-    def _note_head(self, order: int, head: int) -> None:
+    def _start_watching(self, order: int, head: int) -> None:
         """Start to watch an order. One that is already watched is left alone, so that no change of its head is missed."""
-        if order in self._heads or order in self._unsettled:
+        if order in self._heads or order in self._unstable:
             return
-        if head and head not in self._places:
+        if head and head not in self._locations:
             self._heads[order] = head
         else:
-            self._unsettled.add(order)
+            self._unstable.add(order)

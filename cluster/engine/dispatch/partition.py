@@ -1,4 +1,4 @@
-"""One owned partition: its unfinished offsets by queue, what may be committed, and when to write a checkpoint."""
+"""One partition in the index (`index.py`): its unfinished offsets, the offset to commit, and its checkpoints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The new record of a waiting task whose handler was renamed.
+"""Builds the replacement record for a waiting task whose handler an operator has renamed.
 
 The task gets the new handler's guarantee, unless an attempt may have started under the old name. Then the record asks
 for the old guarantee, as a submit can, because an effect that must happen once may already exist. If the new handler
@@ -21,11 +21,11 @@ from quorate.executor import Guarantee
 
 def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str, *, may_have_run: bool) -> bytes:
     """Return the envelope for the new handler, whose lane is `lane`."""
-    options, promised = dict(envelope.options), _promised(envelope, may_have_run=may_have_run)
-    if promised != Guarantee.AT_LEAST_ONCE:
+    options, guarantee = dict(envelope.options), _earlier_guarantee(envelope, may_have_run=may_have_run)
+    if guarantee != Guarantee.AT_LEAST_ONCE:
         # An operator's retry is a new task, which asks only for what the submit asked for.
         options.setdefault(ASKED, options.get(GUARANTEE, ""))
-        options[GUARANTEE] = promised
+        options[GUARANTEE] = guarantee
     submitted_ms = envelope.submitted_ms
     if rules.is_purged(rename.new, lane, submitted_ms):  # a purge from before the rename does not apply
         submitted_ms = max(submitted_ms, rename.at_ms)
@@ -33,7 +33,7 @@ def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str,
     return encode_envelope(record, more_bytes=MORE_BYTES_MAX)
 
 
-def _promised(envelope: Envelope, *, may_have_run: bool) -> str:
+def _earlier_guarantee(envelope: Envelope, *, may_have_run: bool) -> str:
     if not may_have_run:
         return Guarantee.AT_LEAST_ONCE.value
     recorded = envelope.options.get(PROMISED, envelope.options.get(GUARANTEE))

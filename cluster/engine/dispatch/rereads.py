@@ -1,4 +1,8 @@
-"""Keeps track of the requests to read records from Kafka again, for the cache, the sweep and large loans."""
+"""Plans and tracks the requests that read records from Kafka again by offset.
+
+A request has one of three purposes: to refill the body cache of a subqueue, to sweep a partition (`sweep.py`), or to
+fetch the bodies of a loan that was too large to carry them.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,8 @@ SUBQUEUES_MAX = 2  # read concurrently; requests are served in order, so more wo
 SUBQUEUE_BYTES = 2 << 20
 SWEEP_BYTES = 512 << 10
 LOAN_BYTES = 16 << 20
-OVERDRAFT = 1.25  # of the cache budget, while recently read bodies are protected from eviction
-OVERDRAWN_BYTES = 64 << 10  # beyond that, only lines without any body are read, and only this much
+CACHE_OVERSHOOT = 1.25  # of the cache budget, while recently read bodies are protected from eviction
+OVER_BUDGET_BYTES = 64 << 10  # beyond that, only subqueues without any body are read, and only this much
 AFTER_FAILURE_S = 0.2
 
 
@@ -32,7 +36,7 @@ Purpose = Subqueue | Partition | BorrowedBodies
 
 
 class Rereads:
-    """The open requests, and what each is for. A `Partition` stands for its sweep."""
+    """The open requests, and what each is for. A `Partition` as the purpose means its sweep."""
 
     def __init__(self, index: Index, sweep: Sweep) -> None:
         self._index, self._sweep = index, sweep
@@ -44,19 +48,23 @@ class Rereads:
         return [purpose.records for purpose in self._open.values() if isinstance(purpose, BorrowedBodies)]
 
     def plan(self, now: float, *, may_sweep: bool) -> list[Reread]:
-        """Return new requests for lines that need bodies, and for the sweep."""
+        """Return new requests for subqueues that need bodies, and for the sweep."""
         if now < self._resume_s:
             return []
         index, requests = self._index, []
         reading = Counter(map(type, self._open.values())) if self._open else Counter()
         if index.to_prefetch:
             index.trim_cache(now)
-        is_overdrawn = index.cached_bytes > OVERDRAFT * index.cache_bytes
-        bytes_max = OVERDRAWN_BYTES if is_overdrawn else SUBQUEUE_BYTES
+        is_over_budget = index.cached_bytes > CACHE_OVERSHOOT * index.cache_bytes
+        bytes_max = OVER_BUDGET_BYTES if is_over_budget else SUBQUEUE_BYTES
         while index.to_prefetch and reading[Subqueue] < SUBQUEUES_MAX:
             subqueue = next(iter(index.to_prefetch))
             del index.to_prefetch[subqueue]
-            if subqueue.needs_bodies and not (is_overdrawn and subqueue.cached) and subqueue not in self._open.values():
+            if (
+                subqueue.needs_bodies
+                and not (is_over_budget and subqueue.cached)
+                and subqueue not in self._open.values()
+            ):
                 reading[Subqueue] += 1
                 requests.append(self._request(subqueue, *subqueue.place[1:3], *subqueue.next_to_read(), bytes_max))
         if may_sweep and not reading[Partition] and (found := self._sweep.next_range()) is not None:

@@ -1,4 +1,7 @@
-"""The unfinished tasks of one queue in one partition: their offsets, and the cached bodies of the first ones."""
+"""One entry of the index (`index.py`): the unfinished tasks of one queue in one partition.
+
+It has the offsets of all those tasks, and the cached bodies of the first ones.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Visits tasks that are not being dispatched, to apply what has happened to them and to let Kafka delete old segments.
+"""The sweep: a background pass over tasks that stay in the index for long, such as those of a paused handler.
 
 A sweep reads the chosen records of one partition from Kafka, a piece at a time. It finishes tasks that were cancelled,
 purged or have expired, and rewrites those of a renamed handler.
@@ -34,11 +34,11 @@ from quorate.cluster.values.log.records import RawRecords
 from quorate.consensus import Claim, ClaimState, Outcome
 
 STALE_MS = 1000  # a queue whose head is younger is left to the dispatcher
-REST_S_PER_TASK = 0.001  # between two sweeps of a queue for cancellations and expiry
+PAUSE_S_PER_TASK = 0.001  # between two sweeps of a queue for cancellations and expiry
 PIECE_RECORDS_MAX = 2000
-# Pairs of the finished bytes behind the oldest task and the time for which it has been the oldest, to start copying.
+# Copying starts at either threshold: (finished bytes behind the oldest task, seconds for which it has been the oldest).
 COPY_AFTER = ((16 << 20, 10.0), (1 << 20, 300.0))
-UNSETTLED_MAX = 5000  # records that are being copied
+COPIES_IN_FLIGHT_MAX = 5000
 
 
 @dataclass(slots=True)
@@ -54,7 +54,7 @@ class Sweep:
     """Plans and evaluates sweeps. `is_busy(key)` says whether a key is in flight on this node or lent by it.
 
     Attributes:
-        unsettled: Records whose `Copy` is under way. The caller subtracts those that Kafka has acknowledged.
+        copies_in_flight: Records whose `Copy` is in progress. The caller subtracts those that Kafka has acknowledged.
         copied_busy: Keys that were copied while in flight. The caller holds their copies, which would otherwise pile up
             behind a long task and count toward its tenant's limit.
     """
@@ -65,8 +65,10 @@ class Sweep:
         self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
         self._passes: dict[int, _Pass] = {}
         self._rules, self._cancellations, self._cancelled_s = OperatorRules(), 0, float("-inf")
-        self._marks: dict[int, tuple[int, float]] = {}  # by assignment: an earlier scan position, and its time
-        self.unsettled = 0
+        self._earlier_positions: dict[
+            int, tuple[int, float]
+        ] = {}  # by assignment: an earlier scan position, and its time
+        self.copies_in_flight = 0
         self.copied_busy: set[int] = set()
         self.counters: Counter[str] = Counter()
 
@@ -81,9 +83,11 @@ class Sweep:
             self._cancellations, self._cancelled_s = cancellations, now
         self._rules, partitions = rules, self._index.partitions
         self.copied_busy = set(filter(self._is_busy, self.copied_busy))
-        self._marks = {number: mark for number, mark in self._marks.items() if number in partitions}
+        self._earlier_positions = {
+            number: earlier for number, earlier in self._earlier_positions.items() if number in partitions
+        }
         for number, partition in partitions.items():
-            if partition.open and number not in self._passes and not partition.is_leaving and not self.unsettled:
+            if partition.open and number not in self._passes and not partition.is_leaving and not self.copies_in_flight:
                 offsets, copy_below = BitMap64(), self._copy_below(partition, now)
                 if copy_below:
                     offsets = partition.open.copy()
@@ -100,32 +104,32 @@ class Sweep:
 
     def next_range(self) -> tuple[Partition, int, int] | None:
         """Return the partition and the range of offsets to read next, if any. Partitions take turns."""
-        for number, each in list(self._passes.items()):
+        for number, current in list(self._passes.items()):
             del self._passes[number]
-            each.offsets &= each.partition.open
-            if each.offsets and number in self._index.partitions and not each.partition.is_leaving:
-                self._passes[number] = each
-                if self.unsettled < UNSETTLED_MAX:
-                    first = each.offsets.min()
-                    last = each.offsets[each.offsets.rank(first + PIECE_RECORDS_MAX) - 1]
-                    return each.partition, first, last + 1
+            current.offsets &= current.partition.open
+            if current.offsets and number in self._index.partitions and not current.partition.is_leaving:
+                self._passes[number] = current
+                if self.copies_in_flight < COPIES_IN_FLIGHT_MAX:
+                    first = current.offsets.min()
+                    last = current.offsets[current.offsets.rank(first + PIECE_RECORDS_MAX) - 1]
+                    return current.partition, first, last + 1
         return None
 
     def visit(self, assignment: int, fetched: Fetched, wall_ms: int) -> list[Instruction]:
         """Evaluate the records of a range that `next_range` asked for."""
-        each = self._passes.get(assignment)
-        if each is None or assignment not in self._index.partitions or each.partition.is_leaving:
+        current = self._passes.get(assignment)
+        if current is None or assignment not in self._index.partitions or current.partition.is_leaving:
             return []
         wanted, out = BitMap64(), list[Instruction]()
         wanted.add_range(fetched.request.first, fetched.stop)
-        wanted &= each.offsets & each.partition.open
-        each.offsets -= wanted
+        wanted &= current.offsets & current.partition.open
+        current.offsets -= wanted
         for group in fetched.groups:
-            subqueue = each.partition.subqueues.get(group.queue)
+            subqueue = current.partition.subqueues.get(group.queue)
             if subqueue is not None and (chosen := among(group, wanted & subqueue.open)).offsets:
                 wanted -= BitMap64(chosen.offsets)
-                out += self._visit(subqueue, chosen, each.copy_below, wall_ms)
-        for subqueue in list(each.partition.subqueues.values()) if wanted else ():
+                out += self._visit(subqueue, chosen, current.copy_below, wall_ms)
+        for subqueue in list(current.partition.subqueues.values()) if wanted else ():
             if missing := wanted & subqueue.open:
                 self._index.remove(subqueue.place, list(missing))
                 self._ordering.remove(subqueue.place, missing)
@@ -135,9 +139,9 @@ class Sweep:
     def _copy_below(self, partition: Partition, now: float) -> int:
         """Return the offset below which to copy forward, or 0. Copying all tasks keeps them in their order."""
         number = partition.id.assignment
-        position, since_s = self._marks.get(number, (0, now))
+        position, since_s = self._earlier_positions.get(number, (0, now))
         if partition.oldest >= position:
-            self._marks[number] = partition.position, now
+            self._earlier_positions[number] = partition.position, now
             return 0
         if is_legacy(partition.id.topic) or now - since_s < COPY_AFTER[0][1]:
             return 0
@@ -149,20 +153,20 @@ class Sweep:
         return partition.position
 
     def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
-        queue, (behind, behind_ms) = subqueue.place.queue, self._ordering.waiting_in(subqueue.place)
-        if not (waiting := subqueue.waiting + behind):
+        queue, (blocked, blocked_ms) = subqueue.place.queue, self._ordering.waiting_in(subqueue.place)
+        if not (waiting := subqueue.waiting + blocked):
             return False
         if self._node.rename(queue) is not None:
             subqueue.swept_below = 0
             return now - subqueue.swept_s >= STALE_MS / 1000
-        if wall_ms - (behind_ms or subqueue.since_ms) < STALE_MS and not self._node.is_paused(queue):
+        if wall_ms - (blocked_ms or subqueue.since_ms) < STALE_MS and not self._node.is_paused(queue):
             return False
         is_inherited = (
             subqueue.suspects > 0 and subqueue.swept_below < partition.end
         )  # a dead owner may have finished some
         # A cancellation is marked some time after it was requested.
         may_have_ended = queue.expires or is_inherited or subqueue.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
-        if may_have_ended and now - subqueue.swept_s >= STALE_MS / 1000 + REST_S_PER_TASK * waiting:
+        if may_have_ended and now - subqueue.swept_s >= STALE_MS / 1000 + PAUSE_S_PER_TASK * waiting:
             subqueue.swept_below = 0
             return True
         return not self._rules.is_plain(queue.handler) and subqueue.swept_below <= subqueue.open.max()
@@ -171,27 +175,27 @@ class Sweep:
         keys = keys_or_zeros(group.keys)
         known = [key for key in keys if key]
         claims = {claim.key: claim for claim in self._ledger.claims_among(known)}
-        executed = {key for key, is_so in zip(known, self._ledger.executed(known), strict=True) if is_so}
+        executed = {key for key, is_executed in zip(known, self._ledger.executed(known), strict=True) if is_executed}
         blocked = blocked_keys(claims.values(), self._ledger, own_is_free=False)
-        fates: dict[str, list[int]] = {}
+        by_action: dict[str, list[int]] = {}
         for at, key in enumerate(keys):
-            fate = "executed" if key in executed else ""
-            if key and not (fate or key in blocked or self._is_busy(key)):
-                fate = self._fate(subqueue, group.values[at], claims.get(key), wall_ms)
-            if fate or group.offsets[at] < copy_below:
-                fates.setdefault(fate, []).append(at)
+            action = "executed" if key in executed else ""
+            if key and not (action or key in blocked or self._is_busy(key)):
+                action = self._action_for(subqueue, group.values[at], claims.get(key), wall_ms)
+            if action or group.offsets[at] < copy_below:
+                by_action.setdefault(action, []).append(at)
         out: list[Instruction] = []
-        for fate, positions in fates.items():
+        for action, positions in by_action.items():
             chosen = select(group, positions)
-            if fate:
+            if action:
                 self._index.give_back(subqueue.place, list(self._ordering.remove(subqueue.place, chosen.offsets)))
-            if fate == "executed":
+            if action == "executed":
                 self._index.remove(subqueue.place, chosen.offsets)
-            elif fate == "renamed":
+            elif action == "renamed":
                 out += self._rename(subqueue, chosen, claims)
-            elif fate:
+            elif action:
                 _, offsets, raw_keys, values = among(chosen, self._index.take_waiting(subqueue, chosen.offsets))
-                out += [Discard(RawRecords(subqueue.place, raw_keys, values, offsets), fate)] if offsets else []
+                out += [Discard(RawRecords(subqueue.place, raw_keys, values, offsets), action)] if offsets else []
                 self.counters["parked_cancelled"] += len(offsets)
             else:
                 values = [header_of(group.queue) + value for value in chosen.values]
@@ -200,12 +204,12 @@ class Sweep:
                 partition.copied_ms |= dict.fromkeys(chosen.keys, subqueue.stored_ms(chosen.values[0]))
                 self.copied_busy.update(filter(self._is_busy, (keys[at] for at in positions)))
                 self.counters["copied_forward"] += len(values)
-                self.unsettled += len(values)
+                self.copies_in_flight += len(values)
         if subqueue.open and (oldest := subqueue.open.min()) in group.offsets:  # older tasks may just have been removed
             subqueue.since_ms = subqueue.stored_ms(group.values[group.offsets.index(oldest)])
         return out
 
-    def _fate(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
+    def _action_for(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, "renamed", or "" if it stays as it is."""
         queue = subqueue.place.queue
         try:
@@ -231,7 +235,7 @@ class Sweep:
                 header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=may_have_run)
             )
         self.counters["parked_renamed"] += len(values)
-        self.unsettled += len(values)
+        self.copies_in_flight += len(values)
         partition = None if is_legacy(subqueue.place.topic) else subqueue.place.partition
         return [Copy(subqueue.place, group.offsets, group.keys, values, partition)]
 

@@ -1,12 +1,12 @@
-"""All queues of one node: log events and peer messages go in, and tasks for the lifecycle cores come out.
+"""The entry point of dispatching: decides which of a node's queued tasks start next, and which are lent or borrowed.
 
-    Kafka -> Index -> Dispatcher -> Deliver -> (lifecycle cores) -> complete -> Progress -> Kafka
+    Kafka -> Index -> Dispatcher -> Deliver -> (engine/life) -> complete -> Progress -> Kafka
                |          ^
              Lender    Borrower
 
 Every record passes `_admit` before it is delivered or lent. That check against the ledger is what makes rescans,
-handovers, copies and loans safe: a finished key is completed, a busy key is held, and any other key that the ledger knows
-is claimed. Before that, `Ordering` holds back the tasks whose predecessors are unfinished.
+handovers, copies and loans safe: a finished key is completed, a busy key is held, and any other key that the ledger
+knows is claimed. Before that, `Ordering` holds back the tasks whose predecessors are unfinished.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from quorate.cluster.engine.dispatch.instructions import (
     Slots,
     TierResult,
 )
-from quorate.cluster.engine.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, LOOK_S, Lender
+from quorate.cluster.engine.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
 from quorate.cluster.engine.dispatch.ordering import Ordering
 from quorate.cluster.engine.dispatch.partition import Partition
 from quorate.cluster.engine.dispatch.rereads import Rereads
@@ -76,7 +76,7 @@ class TaskQueues:
         self._rules, self._session, self._review_s = node.rules, ledger.session, 0.0
         self._in_flight: Counter[str] = Counter()  # by handler
         self._out: list[Instruction] = []
-        self._now, self._wall_ms, self._bytes_room = 0.0, 0, 0
+        self._now, self._wall_ms, self._bytes_left = 0.0, 0, 0
 
     def waiting(self) -> Counter[tuple[str, str]]:
         """Return how many tasks wait here or are on offer, by handler and kind."""
@@ -92,11 +92,11 @@ class TaskQueues:
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
         """Return how long the next turn can wait if nothing happens."""
-        if may_dispatch and self._bytes_room > 0 and (self._index.woken or self.tenants.woken):
+        if may_dispatch and self._bytes_left > 0 and (self._index.woken or self.tenants.woken):
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
-            return LOOK_S
-        times = self._lender.next_look_s, self._held.next_poll_s, self._ordering.next_poll_s
+            return OFFER_INTERVAL_S
+        times = self._lender.next_offer_s, self._held.next_poll_s, self._ordering.next_poll_s
         return min([longest_s, *(max(0.0, at - now) for at in times if at is not None)])
 
     def handle_log_event(
@@ -131,17 +131,17 @@ class TaskQueues:
         self._now, self._wall_ms = now, wall_ms
         match message := loans.decode_message(data):
             case loans.Offers():
-                self._borrower.hear_offers(peer, message, now)
+                self._borrower.receive_offers(peer, message, now)
             case loans.Ask() if not self._lender.has_lent(peer, message.number):
                 self._lend(peer, message, may_lend=may_lend and not self._node.is_paused(message.queue))
             case loans.Loan() if message.number not in self._borrower.loans():
                 self._borrow(peer, message)
             case loans.Settle() | loans.Holding():
-                self._lender.hear(peer, message, now)
+                self._lender.receive(peer, message, now)
         return self._instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
-        """Start as many due tasks from a delay tier as there is room for. The others go to the task topic."""
+        """Start as many due tasks from a delay tier as the free slots allow. The others go to the task topic."""
         queue, count = records.place.queue, 0
         if slots is not None and self._may_run(queue) and not self._is_restricted(queue):
             count = slots.room(queue.handler, queue.kind)
@@ -169,7 +169,7 @@ class TaskQueues:
     def copied(self, copy: Copy, positions: Sequence[int]) -> None:
         """Record that all replicas have the copies at these positions."""
         offsets = {copy.offsets[at] for at in positions}
-        self._sweep.unsettled -= len(positions)
+        self._sweep.copies_in_flight -= len(positions)
         self._index.remove(copy.place, list(offsets))
         self._ordering.remove(copy.place, offsets)
         keys = keys_or_zeros([copy.keys[at] for at in positions])
@@ -180,9 +180,9 @@ class TaskQueues:
         self._dispatcher.correct(queue, extra_s)
 
     def dispatch(self, slots: Slots, bytes_room: int, now: float, wall_ms: int) -> list[Instruction]:
-        """Deliver or ask for as many tasks as there is room for, with bodies of about `bytes_room` bytes at most."""
-        self._now, self._wall_ms, self._bytes_room = now, wall_ms, bytes_room
-        self._follow_rules()
+        """Deliver or ask for as many tasks as the free slots allow, with bodies of about `bytes_room` bytes at most."""
+        self._now, self._wall_ms, self._bytes_left = now, wall_ms, bytes_room
+        self._refresh_rules()
         self._wake()
         for _, ask, _ in self._borrower.asks.values():
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
@@ -196,12 +196,12 @@ class TaskQueues:
         return self._instructions()
 
     def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
-        """Do what is due. `is_connected` says whether the local replica of the ledger is current."""
+        """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms, out = now, wall_ms, self._out
         if self._session != (session := self._ledger.session):
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
-        self._follow_rules()
+        self._refresh_rules()
         finished, free = self._held.poll(self._is_busy, now)
         for place, offset in finished:
             self._index.complete(place, [offset])
@@ -220,12 +220,13 @@ class TaskQueues:
         out += self._lender.offer(now, may_lend=is_connected)
         return self._instructions()
 
-    def _follow_rules(self) -> None:
+    def _refresh_rules(self) -> None:
         if self._node.rules is not self._rules:
             self._rules, self._review_s = self._node.rules, self._now
             self.tenants.reconsider()
 
     def _review(self, *, is_connected: bool) -> None:
+        """Prune the dispatcher, plan the sweeps and update `summary`."""
         self._wake()
         self._dispatcher.prune(lambda queue: self._index.waiting_in(queue) > 0 or self._borrower.is_offered(queue))
         if is_connected:
@@ -241,8 +242,8 @@ class TaskQueues:
             woken.clear()
 
     def _may_run(self, queue: QueueId) -> bool:
-        has_room = self._in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
-        return has_room and self._node.can_run(queue) and not self._node.is_paused(queue)
+        is_below_limit = self._in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
+        return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
 
     def _is_restricted(self, queue: QueueId) -> bool:
         """Return whether other tasks wait for the end of the queue's runs, which must therefore end with their lease."""
@@ -257,14 +258,14 @@ class TaskQueues:
                 if not was_awaited and queue[:2] in self.tenants.awaited(self._now):
                     slots.reserve(queue.handler, queue.kind, 1)
                 return 0
-        if self._bytes_room <= 0:
+        if self._bytes_left <= 0:
             self._index.woken[queue] = None
             return 0
         taken = self._take_local(queue, count)
         if taken or self._index.waiting_in(queue):  # local tasks go first, even if their bodies are still being read
             return taken
-        if (asked := self._borrower.ask(queue, count, self._now)) is not None:
-            taken, message = asked
+        if (request := self._borrower.ask(queue, count, self._now)) is not None:
+            taken, message = request
             self._count(queue, taken)
             self._out.append(message)
         elif total:
@@ -273,10 +274,10 @@ class TaskQueues:
 
     def _take_local(self, queue: QueueId, count: int) -> int:
         oldest = self._index.oldest_variant(queue)
-        records = self._ordering.take(oldest, count, min(BATCH_BYTES, self._bytes_room), self._now, self._wall_ms)
+        records = self._ordering.take(oldest, count, min(BATCH_BYTES, self._bytes_left), self._now, self._wall_ms)
         if records is None:
             return 0
-        self._bytes_room -= sum(map(len, records.values))
+        self._bytes_left -= sum(map(len, records.values))
         started = self._start(records)
         if not started and self._index.waiting_in(queue):
             self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
@@ -325,6 +326,7 @@ class TaskQueues:
             self._held.add(place, key, offset)
 
     def _settle(self, place: RecordPlace, offsets: Sequence[int], *, is_finished: bool) -> None:
+        """Report finished or returned records to their source: the index, the lender or a delay tier."""
         if not offsets:
             return
         match place.source:

@@ -1,8 +1,8 @@
 """Per-tenant concurrency limits, as the dispatcher of one node applies them.
 
 A *subject* is a handler and one of its tenants. Its limit is a total that all nodes share through the ledger
-(`fair_shares.py`), and a node holds a part only while it has tasks of that subject. The ledger takes a bounded number of
-such totals, so a node works on `SUBJECTS_MAX` subjects at a time. If there are more, they take turns.
+(`fair_shares.py`), and a node holds a part only while it has tasks of that subject. The ledger takes a bounded number
+of such totals, so a node works on `SUBJECTS_MAX` subjects at a time. If there are more, they take turns.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from quorate.consensus import Share
 
 SUBJECTS_MAX = 300
 ROWS_MAX = 300  # per request
-NEW_MAX = 50
-AWAIT_S = 0.2
-TURN_S = 2.0  # a subject gives way after this long if others are waiting, or if the dispatcher has not asked for it
+NEW_MAX = 50  # new subjects per request
+AWAIT_S = 0.2  # how long a worker slot is kept free for a share that was just requested
+TURN_S = 2.0  # a subject yields after this long if others are waiting, or if the dispatcher has not used it
 
 
 def subject_of(queue: QueueId) -> str:
@@ -29,7 +29,7 @@ def subject_of(queue: QueueId) -> str:
 
 
 class TenantShares(NamedTuple):
-    """What to ask the ledger for, and the total, by subject."""
+    """By subject, the cluster-wide limit (`totals`) and the share to request from the ledger (`asked`)."""
 
     totals: Mapping[str, int]
     asked: Mapping[str, ShareRequest]
@@ -43,16 +43,16 @@ class TenantShares(NamedTuple):
         of a limit that is fully held is left out. It would be repeated, ahead of all new subjects, until a task ends.
         """
 
-        def is_change(name: str, one: ShareRequest) -> bool:
+        def is_change(name: str, request: ShareRequest) -> bool:
             held, wanted = mine(name)
-            if one.wanted != wanted or one.hold < held:
+            if request.wanted != wanted or request.hold < held:
                 return True
-            return one.hold > held and held + sum(share.held for share in others(name).values()) < self.totals[name]
+            return request.hold > held and held + sum(share.held for share in others(name).values()) < self.totals[name]
 
-        changed = [name for name, one in self.asked.items() if is_change(name, one)]
-        less = [name for name in changed if self.asked[name].hold < mine(name).held]
-        known = [name for name in changed if any(mine(name))]
-        return {name: self.asked[name] for name in less[:ROWS_MAX] or known[:ROWS_MAX] or changed[:NEW_MAX]}
+        changed = [name for name, request in self.asked.items() if is_change(name, request)]
+        returned = [name for name in changed if self.asked[name].hold < mine(name).held]
+        existing = [name for name in changed if any(mine(name))]
+        return {name: self.asked[name] for name in returned[:ROWS_MAX] or existing[:ROWS_MAX] or changed[:NEW_MAX]}
 
 
 @dataclass(slots=True)
@@ -61,7 +61,7 @@ class _Subject:
 
     total: int
     since_s: float
-    asked_s: float
+    used_s: float
     limit: int = 0
     is_blocked: bool = False
     queues: dict[QueueId, None] = field(default_factory=dict)
@@ -71,7 +71,7 @@ class TenantLimits:
     """Counts the dispatched tasks of each tenant. The caller serializes access.
 
     Attributes:
-        woken: Queues that were held back and may be dispatched again. The caller takes them out.
+        woken: Queues that were held back and may be dispatched again. The caller clears this.
         has_news: Whether `allot` should be called soon. The caller resets it.
     """
 
@@ -97,7 +97,7 @@ class TenantLimits:
             self.has_news = True
             if not subject.limit:
                 self._awaited.setdefault(queue[:2], (subject, now + AWAIT_S))
-        subject.total, subject.asked_s, subject.queues[queue] = total, now, None
+        subject.total, subject.used_s, subject.queues[queue] = total, now, None
         room = min(subject.limit, total) - self._running[name]
         subject.is_blocked = room <= 0
         return max(0, room)
@@ -108,7 +108,9 @@ class TenantLimits:
         Otherwise another handler's long tasks would take every slot, and the unused part would be given back each time.
         """
         if self._awaited:
-            self._awaited = {work: one for work, one in self._awaited.items() if not one[0].limit and now < one[1]}
+            self._awaited = {
+                handler_kind: one for handler_kind, one in self._awaited.items() if not one[0].limit and now < one[1]
+            }
         return self._awaited.keys()
 
     def exhausted(self, queue: QueueId) -> None:
@@ -144,10 +146,14 @@ class TenantLimits:
         turn: int,
         now: float,
     ) -> TenantShares:
-        """Set this node's part of each limit, and return what to ask the ledger for. `held` lists the present parts."""
+        """Set this node's part of each limit, and return what to request from the ledger.
+
+        `held` are the subjects of which this node has a share. `mine` and `others` return the shares of a subject in
+        the ledger, and `turn` is as in `plan_share`.
+        """
         for name, subject in list(self._subjects.items()):
-            if not subject.is_blocked and now - subject.asked_s > TURN_S:
-                subject.queues.clear()  # they are with the dispatcher, which has no room for them
+            if not subject.is_blocked and now - subject.used_s > TURN_S:
+                subject.queues.clear()  # they are with the dispatcher, which has no free slots for them
             if not subject.queues and name not in self._running:
                 del self._subjects[name]
         for queue in list(self._overflow)[: SUBJECTS_MAX - len(self._subjects)]:
@@ -161,7 +167,7 @@ class TenantLimits:
                 plan_share(subject.total, session, mine(name), others(name), used, turn),
             )
             if asked[name].limit > subject.limit:
-                subject.asked_s = now
+                subject.used_s = now
                 self._wake(subject)
             subject.limit = asked[name].limit
         return TenantShares(totals, asked)

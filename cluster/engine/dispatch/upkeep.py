@@ -1,4 +1,4 @@
-"""The periodic work on the index: commits, handovers, and the summary that other threads and nodes read."""
+"""The periodic work on the index (`index.py`): commits, handovers, and the summary for other threads and nodes."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ class Upkeep:
         for subqueue in self._index.subqueues():
             queue, waiting, held = subqueue.place.queue, subqueue.waiting, self._held.counts.get(subqueue.place, 0)
             if queue != UNREADABLE:
-                behind, since_ms = self._ordering.waiting_in(subqueue.place)
+                ordered, since_ms = self._ordering.waiting_in(subqueue.place)
                 since_ms = min(since_ms or subqueue.since_ms, subqueue.since_ms) if waiting else since_ms
-                waiting += behind
+                waiting += ordered
                 dispatched = max(0, len(subqueue.open) - waiting - held)
-                numbers = waiting, dispatched, held, 1, since_ms, in_doubt.get(subqueue.place, 0), behind
+                numbers = waiting, dispatched, held, 1, since_ms, in_doubt.get(subqueue.place, 0), ordered
                 one = QueueCount(queue.handler, queue.kind, queue.lane, *numbers)
                 counts[queue[:2]] = _sum(counts[queue[:2]], one) if queue[:2] in counts else one
         partitions = self._index.partitions.values()

@@ -1,7 +1,8 @@
-"""Advances undisturbed claimed tasks (see `task_store.py`) a whole batch at a time (pure).
+"""The batch shortcut of `TaskLife`: advances many claimed tasks together while nothing unusual happens to them (pure).
 
-Each step handles the undisturbed tasks of a batch and returns the rest, which go through the transition table in
-`task_life.py`.
+A task is *undisturbed* as long as its first claim is granted, its run succeeds and its mark is accepted. Each method
+handles one event for the undisturbed tasks of a batch. It returns the other tasks, which go through the transition
+table in `task_life.py` one by one.
 """
 
 from __future__ import annotations
@@ -24,19 +25,20 @@ class Batches:
         self._store, self._steps = store, steps
 
     def arrived(self, records: Sequence[Record]) -> Sequence[Record]:
+        """Claim the first attempts of new keys, and return the other records."""
         store = self._store
         if store.is_stopping:
             return records
-        known, unwanted, lost_below = store.records, store.unwanted, store.lost_below
+        in_flight, unwanted, lost_below = store.records, store.unwanted, store.lost_below
         others: list[Record] = []
         keys: list[int] = []
         for record in records:
             key = record.task.key
             is_disturbed = record.after or record.retry_of or record.terms.is_always_checked
-            if is_disturbed or key < lost_below or key in known or key in unwanted:
+            if is_disturbed or key < lost_below or key in in_flight or key in unwanted:
                 others.append(record)
             else:
-                known[key] = record
+                in_flight[key] = record
                 keys.append(key)
                 store.held_bytes += len(record.value)
         store.undisturbed.update(zip(keys, repeat(State.CLAIMING)))
@@ -47,22 +49,22 @@ class Batches:
         """Run the tasks whose first claim succeeded, and return the others. Such tasks usually share one answer."""
         store = self._store
         session, undisturbed = store.session, store.undisturbed
-        clean: set[int] = set()
+        first_claim_ids: set[int] = set()
         if store.is_leased and not store.is_stopping:
-            clean = {
-                number
-                for number, each in distinct(answers).items()
-                if each.kind is ClaimKind.GO and each.session == session and each.attempt == 1
+            first_claim_ids = {
+                answer_id
+                for answer_id, answer in distinct(answers).items()
+                if answer.kind is ClaimKind.GO and answer.session == session and answer.attempt == 1
             }
-        begun: list[int] = []
+        granted: list[int] = []
         others: list[tuple[int, ClaimAnswer]] = []
         for key, answer in zip(keys, answers, strict=True):
-            if id(answer) in clean and undisturbed.get(key) is State.CLAIMING:
+            if id(answer) in first_claim_ids and undisturbed.get(key) is State.CLAIMING:
                 undisturbed[key] = State.RUNNING
-                begun.append(key)
+                granted.append(key)
             else:
                 others.append((key, answer))
-        tasks = [store.records[key].task for key in begun]
+        tasks = [store.records[key].task for key in granted]
         self._steps.out.runs += [
             _new(
                 Task,
@@ -73,7 +75,8 @@ class Batches:
         return others
 
     def succeeded(self, keys: Sequence[int], results: Sequence[bytes]) -> list[tuple[int, bytes | None]]:
-        done, others = self._sort(keys, State.RUNNING)
+        """Store the results, or mark the tasks if there are none. Return the other keys with their results."""
+        done, others = self._split_by_state(keys, State.RUNNING)
         if not results:
             self.mark(done)
             return [(key, None) for key in others]
@@ -82,21 +85,22 @@ class Batches:
         self._steps.out.results += [(key, by_key[key]) for key in done]
         return [(key, by_key[key]) for key in others]
 
-    def kept(self, keys: Sequence[int]) -> Sequence[int]:
-        stored, others = self._sort(keys, State.STORING_RESULT)
+    def results_stored(self, keys: Sequence[int]) -> Sequence[int]:
+        stored, others = self._split_by_state(keys, State.STORING_RESULT)
         self.mark(stored)
         return others
 
     def mark(self, keys: Sequence[int]) -> None:
         if keys:
             self._store.undisturbed.update(zip(keys, repeat(State.MARKING)))
-            self._steps.out.executes.setdefault(Outcome.DONE, []).extend(zip(keys, repeat(1)))
+            self._steps.out.claimed_marks.setdefault(Outcome.DONE, []).extend(zip(keys, repeat(1)))
 
-    def executed(self, keys: Sequence[int], answers: Sequence[ExecuteAnswer]) -> list[tuple[int, ExecuteAnswer]]:
+    def marked(self, keys: Sequence[int], answers: Sequence[ExecuteAnswer]) -> list[tuple[int, ExecuteAnswer]]:
+        """Complete the offsets of the marked tasks, and return the other keys with their answers."""
         if ExecuteAnswer.OVERTAKEN in answers:
             return list(zip(keys, answers, strict=True))
         store = self._store
-        marked, others = self._sort(keys, State.MARKING)
+        marked, others = self._split_by_state(keys, State.MARKING)
         for key in marked:
             del store.undisturbed[key]
         records = list(map(store.records.pop, marked))
@@ -105,10 +109,10 @@ class Batches:
             self._steps.out.completed.setdefault(place, []).extend([record.offset for record in group])
         if not others:
             return []
-        wanted = set(others)
-        return [pair for pair in zip(keys, answers, strict=True) if pair[0] in wanted]
+        remaining = set(others)
+        return [pair for pair in zip(keys, answers, strict=True) if pair[0] in remaining]
 
-    def _sort(self, keys: Sequence[int], state: State) -> tuple[list[int], list[int]]:
+    def _split_by_state(self, keys: Sequence[int], state: State) -> tuple[list[int], list[int]]:
         """Split the keys, without duplicates, into the undisturbed ones in `state` and the others."""
         states = dict(zip(keys, map(self._store.undisturbed.get, keys), strict=True))
         others = [key for key, each in states.items() if each is not state]

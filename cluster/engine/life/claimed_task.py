@@ -1,4 +1,4 @@
-"""The state of a claimed task: its record, the terms of its handler, and the step that it is waiting for.
+"""The state of a claimed task: its record, its guarantee (`Terms`), and the step that it is waiting for.
 
 A task is *claimed* when the ledger must agree to its run before it starts. `record_sorter.py` decides which tasks are.
 """
@@ -117,13 +117,13 @@ class ClaimedTask:
     session: int = 0
     claims: int = 0  # claims that this process got for the record; none of them ended with a node death
     outcome: str = ""  # for the mark that is in progress, or that follows the dead record being stored
-    asked: int = 0  # how often the check has answered unknown since `asked_since`
-    asked_since: float = 0.0
+    unknown_answers: int = 0  # how often the check has answered unknown since `checking_since`
+    checking_since: float = 0.0
     due: float = 0.0  # while SETTLING
     error: str = ""
     is_recovered: bool = False  # the previous attempt ended without a recorded outcome
     is_resolved: bool = False  # an operator has confirmed that no earlier attempt took effect
-    is_gone: bool = False  # its partition was revoked: the next owner reads the record too
+    is_partition_revoked: bool = False  # the next owner reads the record too
     is_stopped: bool = False  # while RUNNING: `Stop` was issued
     is_claiming: bool = False  # while RUNNING: the run started without a claim, and one is being requested
     is_unwanted: bool = False  # it is being cancelled

@@ -1,7 +1,8 @@
-"""The events that `TaskLife` receives. The guarantees depend on the shell sending each one only as documented.
+"""The events that `TaskLife` (`task_life.py`) receives from its shell, the code that performs the I/O.
 
-The ledger's answers come with the requested keys, in the same order. `OutcomeUnknown` produces no event: the call is
-repeated until it is answered, and its keys do not advance in the meantime (`ledger_calls.py`).
+The guarantees depend on each event being sent only as documented. The ledger's answers come with the requested keys, in
+the same order. `OutcomeUnknown` produces no event: the call is repeated until it is answered, and its keys do not
+advance in the meantime (`ledger_calls.py`).
 """
 
 from __future__ import annotations
@@ -65,6 +66,8 @@ class FailAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReleaseAnswered:
+    """The answers to `Release`. `owns` is as in `FailAnswered`."""
+
     keys: Sequence[int]
     owns: Sequence[bool]
 

@@ -1,4 +1,4 @@
-"""Turns a failed run into the event that `TaskLife` expects, and its instructions into retry and dead-letter records (pure).
+"""Converts a failed run into a `RunEnd` for `TaskLife`, and builds the retry or dead record that it asks for (pure).
 
 The node and `quorate.testing` both use these functions.
 """
@@ -28,7 +28,7 @@ ENDINGS = {
 }
 
 
-def describe_end(ending: Ending, outcome: Outcome, record: Record, retrying: RetryPlanner) -> RunEnd:
+def describe_end(ending: Ending, outcome: Outcome, record: Record, planner: RetryPlanner) -> RunEnd:
     """Describe a run that did not succeed, with the retry policy's decision if it failed or its process died."""
     error = outcome.error or ""
     if ending not in (Ending.FAILED, Ending.DIED):
@@ -36,16 +36,23 @@ def describe_end(ending: Ending, outcome: Outcome, record: Record, retrying: Ret
     if outcome.traceback:
         error = f"{error}\n{outcome.traceback}"
     fault = fault_of(outcome)
-    verdict = retrying.decide(decode_envelope(record.value), fault, error)
+    decision = planner.decide(decode_envelope(record.value), fault, error)
     return RunEnd(
-        outcome.key, ending, error, verdict.after_s, verdict.rule, verdict.reason, fault.classes, fault.next_arguments
+        outcome.key,
+        ending,
+        error,
+        decision.after_s,
+        decision.rule,
+        decision.reason,
+        fault.classes,
+        fault.next_arguments,
     )
 
 
-def retry_record(instruction: StoreRetry, record: Record, retrying: RetryPlanner, now_ms: int) -> NextAttempt:
+def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner, now_ms: int) -> NextAttempt:
     """Return the record of the next attempt, and the delay topic for it."""
     envelope = decode_envelope(with_tenant(record.value, record.place.queue.tenant))
-    return retrying.retry(
+    return planner.retry(
         replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
         record.place.queue.priority,
         attempt=instruction.attempt,
@@ -58,9 +65,9 @@ def retry_record(instruction: StoreRetry, record: Record, retrying: RetryPlanner
     )
 
 
-def dead_record(instruction: StoreDead, record: Record, retrying: RetryPlanner, now_ms: int) -> bytes:
+def dead_record(instruction: StoreDead, record: Record, planner: RetryPlanner, now_ms: int) -> bytes:
     """Return the task's record for the dead-letter queue, with the history of its attempts."""
-    attempts = retrying.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
+    attempts = planner.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
     queue = record.place.queue
-    value, origin = with_tenant(record.value, queue.tenant), lane_topic(retrying.prefix, queue.lane, queue.priority)
+    value, origin = with_tenant(record.value, queue.tenant), lane_topic(planner.prefix, queue.lane, queue.priority)
     return encode_dead(instruction.reason, value, attempts=attempts, topic=origin, classes=instruction.classes)

@@ -5,12 +5,12 @@
     Delivered -> Mark -> (Marked) -> Complete                              purged, cancelled or expired
     Delivered -> StoreDead -> (Stored) -> Mark -> (Marked) -> Complete     it can never run
 
-All other tasks are claimed (`task_life.py`). A task moves there when its run fails, or when its partition is handed over
-while it runs.
+All other tasks are claimed (`task_life.py`). A task moves there when its run fails, or when its partition is handed
+over while it runs.
 
-The order provides the guarantee: Kafka acknowledges a result or dead record before the mark, and a quorum commits the mark
-before the offset completes. After a crash in between, the record is dispatched again. A second record of a key in flight
-never runs; it is completed or given back together with the first.
+The order provides the guarantee: Kafka acknowledges a result or dead record before the mark, and a quorum commits the
+mark before the offset completes. After a crash in between, the record is dispatched again. A second record of a key in
+flight never runs; it is completed or given back together with the first.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
 from quorate.cluster.values.log.records import RecordPlace, Source
 from quorate.executor import Task
 
-_task = tuple.__new__  # called with (Task, fields); twice as fast as Task._make
+_new = tuple.__new__  # called with (Task, fields); twice as fast as Task._make
 Entry = tuple[RecordPlace, int, bytes]  # a record's origin, offset and value
 
 
@@ -125,7 +125,7 @@ class FastPath:
             case Overtaken(keys=keys, outcome=outcome):  # the mark is valid under the current session
                 return [Mark(keys=keys, outcome=outcome)]
             case RunAborted():
-                return self._ran(event)
+                return self._aborted(event)
             case Stored():
                 return self._stored(event.keys)
             case Undecodable():
@@ -149,7 +149,7 @@ class FastPath:
         if not event.disposals and self._are_new(keys):
             self._running.update(zip(keys, entries, strict=True))
             self.held_bytes += sum(map(len, event.values))
-            return [Run(tasks=list(map(_task, repeat(Task), rows)))]
+            return [Run(tasks=list(map(_new, repeat(Task), rows)))]
         tasks: list[Task] = []
         instructions: list[Instruction] = []
         for key, entry, row in zip(keys, entries, rows, strict=True):
@@ -161,7 +161,7 @@ class FastPath:
             else:
                 self.held_bytes += len(entry[2])
                 self._running[key] = entry
-                tasks.append(_task(Task, row))
+                tasks.append(_new(Task, row))
         return [*instructions, Run(tasks=tasks)] if tasks else instructions
 
     def _are_new(self, keys: Sequence[int]) -> bool:
@@ -186,9 +186,9 @@ class FastPath:
         keys, results = event.keys, event.results
         entries = list(map(self._running.pop, keys, repeat(None)))
         if None in entries:  # ignore a second outcome for a run that has already ended
-            known = [place for place, entry in enumerate(entries) if entry is not None]
-            keys, results = [keys[place] for place in known], [results[place] for place in known if results]
-            entries = [entries[place] for place in known]
+            indexes = [index for index, entry in enumerate(entries) if entry is not None]
+            keys, results = [keys[index] for index in indexes], [results[index] for index in indexes if results]
+            entries = [entries[index] for index in indexes]
             if not keys:
                 return []
         self._ended.update(zip(keys, entries, strict=True))  # type: ignore[arg-type]
@@ -197,7 +197,7 @@ class FastPath:
         self._after_store.update(zip(keys, repeat("done")))
         return [StoreResults(keys=keys, results=results)]
 
-    def _ran(self, event: RunAborted) -> list[Instruction]:
+    def _aborted(self, event: RunAborted) -> list[Instruction]:
         key = event.key
         entry = self._running.get(key)
         if entry is None:

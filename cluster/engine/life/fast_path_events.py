@@ -103,6 +103,8 @@ class Stored:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Marked:
+    """A quorum has committed the marks of these keys."""
+
     keys: Sequence[int]
 
 

@@ -1,8 +1,9 @@
-"""The instructions that `TaskLife` returns. The guarantees depend on the shell carrying each one out as documented.
+"""The instructions that `TaskLife` (`task_life.py`) returns to its shell, the code that performs the I/O.
 
-The shell answers an instruction with the event that its docstring names, for each of its keys. The core does nothing
-with a key until then, so an unanswered instruction stalls the task but cannot violate a guarantee. Instructions from
-several events may be batched, as long as those of each key stay in order.
+The guarantees depend on each instruction being carried out as documented. The shell answers it with the event that its
+docstring names, for each of its keys. `TaskLife` does nothing with a key until then, so an unanswered instruction
+stalls the task but cannot violate a guarantee. Instructions from several events may be batched, as long as those of
+each key stay in order.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import Outcome
 from quorate.executor import Task
 
-Pair = tuple[int, int]
+Pair = tuple[int, int]  # a key and an attempt number
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """Claim these `(key, after)` pairs, and answer with `ClaimAnswered`.
+    """Claim these `(key, after)` pairs, and answer with `ClaimAnswered`. `after` is the last failed attempt, or 0.
 
     Repeat the call under its ID until the answer is known. If the session was closed, call again in the next session.
     If the ledger has forgotten the ID, a new call finds the key HELD by this session. That attempt never started, and
@@ -180,16 +181,16 @@ class InstructionBuffer:
 
     __slots__ = (
         "checks",
+        "claimed_marks",
         "claims",
         "completed",
-        "executes",
         "fails",
-        "marks",
         "releases",
         "results",
         "runs",
-        "single",
         "stops",
+        "unbatched",
+        "unclaimed_marks",
     )
 
     def __init__(self) -> None:
@@ -198,16 +199,16 @@ class InstructionBuffer:
         self.checks: list[Task] = []
         self.stops: list[int] = []
         self.results: list[tuple[int, bytes]] = []
-        self.executes: dict[str, list[Pair]] = {}
-        self.marks: dict[str, list[int]] = {}
+        self.claimed_marks: dict[str, list[Pair]] = {}
+        self.unclaimed_marks: dict[str, list[int]] = {}
         self.fails: list[Pair] = []
         self.releases: list[Pair] = []
         self.completed: dict[RecordPlace, list[int]] = {}
-        self.single: list[StoreRetry | StoreDead | Doubt | GiveBack] = []
+        self.unbatched: list[StoreRetry | StoreDead | Doubt | GiveBack] = []
 
     def instructions(self, session: int) -> list[Instruction]:
         """Return the batched instructions. `session` is the current session, under which all runs start."""
-        out: list[Instruction] = list(self.single)
+        out: list[Instruction] = list(self.unbatched)
         if self.stops:
             out.append(Stop(keys=self.stops))
         if self.releases:
@@ -215,8 +216,8 @@ class InstructionBuffer:
         if self.results:
             keys, results = zip(*self.results, strict=True)
             out.append(StoreResults(keys=keys, results=results))
-        out += (MarkClaimed(pairs=pairs, outcome=outcome) for outcome, pairs in self.executes.items())
-        out += (MarkUnclaimed(keys=keys, outcome=outcome) for outcome, keys in self.marks.items())
+        out += (MarkClaimed(pairs=pairs, outcome=outcome) for outcome, pairs in self.claimed_marks.items())
+        out += (MarkUnclaimed(keys=keys, outcome=outcome) for outcome, keys in self.unclaimed_marks.items())
         if self.fails:
             out.append(Fail(pairs=self.fails))
         out += (Complete(place=place, offsets=offsets) for place, offsets in self.completed.items())

@@ -1,11 +1,11 @@
-"""Groups the lifecycle cores' instructions into few ledger calls, and repeats each call until it is answered (pure).
+"""Batches the claims and marks of many tasks into few ledger calls, and repeats each call until it is answered (pure).
 
 A task waits for its claim or release, so those are sent immediately, unless several such calls are already in flight.
-Other instructions are grouped, because a Raft entry costs as much as 400 keys in it. The first one after a pause is still
-sent immediately.
+Other instructions are grouped, because a Raft entry costs as much as 400 keys in it. The first one after a pause is
+still sent immediately.
 
-A call with an unknown outcome is repeated under its ID. If the ledger has forgotten the ID, or has refused the call, a new
-call is made. That is safe, because each of these operations can be applied twice.
+A call with an unknown outcome is repeated under its ID. If the ledger has forgotten the ID, or has refused the call, a
+new call is made. That is safe, because each of these operations can be applied twice.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ GATHER_S = 0.010
 UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
 AGAIN_S = 0.2  # the delay before an unanswered call is repeated
 
-Asked = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt
+LedgerInstruction = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt
 
 
 class Ledger(Protocol):
@@ -51,7 +51,7 @@ class Ledger(Protocol):
     def claim_of(self, key: int) -> Entry | None: ...
 
 
-class CallKind(enum.StrEnum):  # hashed in C
+class CallKind(enum.StrEnum):  # a StrEnum, because its hash is faster than that of an Enum
     CLAIM = "claim"
     RELEASE = "release"
     FAIL = "fail"
@@ -60,10 +60,11 @@ class CallKind(enum.StrEnum):  # hashed in C
     DOUBT = "doubt"
 
 
-AT_ONCE = (CallKind.CLAIM, CallKind.RELEASE)
-OF_KEYS = (CallKind.EXECUTE_UNCLAIMED, CallKind.DOUBT)
-Queue = tuple[CallKind, str]  # the string is the outcome of a mark, or the reason for a doubt
-_PLAIN_MARKS: Queue = CallKind.EXECUTE_UNCLAIMED, "done"
+URGENT_KINDS = (CallKind.CLAIM, CallKind.RELEASE)
+KINDS_WITHOUT_ATTEMPT = (CallKind.EXECUTE_UNCLAIMED, CallKind.DOUBT)
+# Instructions with the same `Queue` share a call. The string is the outcome of a mark, or the reason for a doubt.
+Queue = tuple[CallKind, str]
+_FAST_PATH_MARKS: Queue = CallKind.EXECUTE_UNCLAIMED, "done"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,65 +73,67 @@ class _Call:
     items: Sequence[Any]  # (key, after), (key, attempt), or keys
 
     def keys(self) -> Sequence[int]:
-        return self.items if self.queue[0] in OF_KEYS else [key for key, _ in self.items]
+        return self.items if self.queue[0] in KINDS_WITHOUT_ATTEMPT else [key for key, _ in self.items]
 
 
 class LedgerCalls:
-    """The calls of one lifecycle core. `heard()` is called, on any thread, when an answer arrives that a task waits for.
+    """The calls for one `TaskLife` or `FastPath`.
+
+    `on_answer()` is called, on any thread, when a claim or a release has been answered.
 
     Attributes:
         is_awaited: Whether a caller or a handover may be waiting for marks. If not, they are sent less often.
         repeats: The number of repeated calls.
     """
 
-    def __init__(self, ledger: Ledger, heard: Callable[[], None]) -> None:
-        self._ledger, self._heard = ledger, heard
-        self._gathered: dict[Queue, list[Any]] = {}
-        self._open: dict[Queue, int] = {}  # calls in flight
+    def __init__(self, ledger: Ledger, on_answer: Callable[[], None]) -> None:
+        self._ledger, self._on_answer = ledger, on_answer
+        self._unsent: dict[Queue, list[Any]] = {}
+        self._in_flight: dict[Queue, int] = {}  # calls in flight
         self._due: dict[Queue, float] = {}
         self._answered: deque[tuple[_Call, Future[Any]]] = deque()  # filled by any thread
-        self._again: list[tuple[float, _Call, str]] = []
+        self._retries: list[tuple[float, _Call, str]] = []
         self._unawaited_due = 0.0
         self.is_awaited = True
         self.repeats = 0
 
-    def add(self, instruction: Asked) -> None:
+    def add(self, instruction: LedgerInstruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
-                self._gather((CallKind.CLAIM, ""), pairs)
+                self._enqueue((CallKind.CLAIM, ""), pairs)
             case Release(pairs=pairs):
-                self._gather((CallKind.RELEASE, ""), pairs)
+                self._enqueue((CallKind.RELEASE, ""), pairs)
             case Fail(pairs=pairs):
-                self._gather((CallKind.FAIL, ""), pairs)
+                self._enqueue((CallKind.FAIL, ""), pairs)
             case MarkClaimed(pairs=pairs, outcome=outcome):
-                self._gather((CallKind.EXECUTE, outcome), pairs)
+                self._enqueue((CallKind.EXECUTE, outcome), pairs)
             case MarkUnclaimed(keys=keys, outcome=outcome):
-                self._gather((CallKind.EXECUTE_UNCLAIMED, outcome), keys)
+                self._enqueue((CallKind.EXECUTE_UNCLAIMED, outcome), keys)
             case Doubt(key=key, why=why):
-                self._gather((CallKind.DOUBT, why), [key])
+                self._enqueue((CallKind.DOUBT, why), [key])
             case _:
                 assert_never(instruction)
 
     def wait_s(self, now: float, longest_s: float) -> float:
         """Return how long the caller may sleep before it must call `send`, or poll `events` for answers."""
-        if not (self._open or self._gathered or self._again):
+        if not (self._in_flight or self._unsent or self._retries):
             return longest_s
-        if self._open:
+        if self._in_flight:
             longest_s = min(longest_s, GATHER_S)
-        hours = [self._due_at(queue, now) for queue in self._gathered if self._has_room(queue)]
-        hours += [at for at, _, _ in self._again]
-        return min([longest_s, *(max(0.0, at - now) for at in hours)])
+        times = [self._due_at(queue, now) for queue in self._unsent if self._may_send(queue)]
+        times += [at for at, _, _ in self._retries]
+        return min([longest_s, *(max(0.0, at - now) for at in times)])
 
     def send(self, now: float) -> None:
-        if not (self._gathered or self._again):
+        if not (self._unsent or self._retries):
             return
-        if self._again:
-            due = [entry for entry in self._again if entry[0] <= now]
-            self._again = [entry for entry in self._again if entry[0] > now]
+        if self._retries:
+            due = [entry for entry in self._retries if entry[0] <= now]
+            self._retries = [entry for entry in self._retries if entry[0] > now]
             for _, call, call_id in due:
-                self._follow(call, self._ledger.repeat_future(call_id))
+                self._track(call, self._ledger.repeat_future(call_id))
         self._due = {queue: at for queue, at in self._due.items() if at > now}
-        for queue in list(self._gathered):
+        for queue in list(self._unsent):
             if self._due_at(queue, now) <= now:
                 self._send(queue, now)
 
@@ -141,49 +144,49 @@ class LedgerCalls:
             return events
         while self._answered:
             call, future = self._answered.popleft()
-            self._open[call.queue] -= 1
-            if not self._open[call.queue]:
-                del self._open[call.queue]
+            self._in_flight[call.queue] -= 1
+            if not self._in_flight[call.queue]:
+                del self._in_flight[call.queue]
             error = future.exception()
             if error is None:
                 events.append(self._event(call, future.result()))
             elif isinstance(error, OutcomeUnknown) and error.call_id is not None:
                 self.repeats += 1
-                self._again.append((now + AGAIN_S, call, error.call_id))
+                self._retries.append((now + AGAIN_S, call, error.call_id))
             elif isinstance(error, ConsensusError):
                 self.repeats += 1
-                self._gather(call.queue, call.items)
+                self._enqueue(call.queue, call.items)
                 self._due[call.queue] = now + AGAIN_S
             else:
                 raise error
         return events
 
-    def _gather(self, queue: Queue, items: Sequence[Any]) -> None:
-        self._gathered.setdefault(queue, []).extend(items)
+    def _enqueue(self, queue: Queue, items: Sequence[Any]) -> None:
+        self._unsent.setdefault(queue, []).extend(items)
 
     def _send(self, queue: Queue, now: float) -> None:
-        items = self._gathered[queue]
-        while items and self._has_room(queue):
+        items = self._unsent[queue]
+        while items and self._may_send(queue):
             call = _Call(queue=queue, items=items[:CALL_KEYS_MAX])
             del items[: len(call.items)]
-            self._follow(call, self._start(call))
+            self._track(call, self._start(call))
         if not items:
-            del self._gathered[queue]
-        if queue[0] not in AT_ONCE:
+            del self._unsent[queue]
+        if queue[0] not in URGENT_KINDS:
             self._due[queue] = now + GATHER_S
-        if queue == _PLAIN_MARKS:
+        if queue == _FAST_PATH_MARKS:
             self._unawaited_due = now + UNAWAITED_GATHER_S
 
     def _due_at(self, queue: Queue, now: float) -> float:
         due = self._due.get(queue, now)
-        return due if self.is_awaited or queue != _PLAIN_MARKS else max(due, self._unawaited_due)
+        return due if self.is_awaited or queue != _FAST_PATH_MARKS else max(due, self._unawaited_due)
 
-    def _has_room(self, queue: Queue) -> bool:
-        return self._open.get(queue, 0) < CALLS_IN_FLIGHT_MAX
+    def _may_send(self, queue: Queue) -> bool:
+        return self._in_flight.get(queue, 0) < CALLS_IN_FLIGHT_MAX
 
     def _start(self, call: _Call) -> Future[Any]:
-        sort, detail = call.queue
-        match sort:
+        kind, detail = call.queue
+        match kind:
             case CallKind.CLAIM:
                 return self._ledger.claim_future(call.items)
             case CallKind.RELEASE:
@@ -197,21 +200,21 @@ class LedgerCalls:
             case CallKind.DOUBT:
                 return self._ledger.doubt_future(call.keys(), detail)
             case _:
-                assert_never(sort)
+                assert_never(kind)
 
-    def _follow(self, call: _Call, future: Future[Any]) -> None:
-        self._open[call.queue] = self._open.get(call.queue, 0) + 1
+    def _track(self, call: _Call, future: Future[Any]) -> None:
+        self._in_flight[call.queue] = self._in_flight.get(call.queue, 0) + 1
         future.add_done_callback(partial(self._done, call))
 
     def _done(self, call: _Call, future: Future[Any]) -> None:
         self._answered.append((call, future))
-        if call.queue[0] in AT_ONCE:
-            self._heard()
+        if call.queue[0] in URGENT_KINDS:
+            self._on_answer()
 
     def _event(self, call: _Call, answers: Any) -> Event:
         keys = call.keys()
-        sort = call.queue[0]
-        match sort:
+        kind = call.queue[0]
+        match kind:
             case CallKind.CLAIM:
                 return ClaimAnswered(keys=keys, answers=answers, doubted=self._doubted(keys, answers))
             case CallKind.RELEASE:
@@ -223,7 +226,7 @@ class LedgerCalls:
             case CallKind.DOUBT:
                 return DoubtAnswered(keys=keys, doubted=set(answers))
             case _:
-                assert_never(sort)
+                assert_never(kind)
 
     def _doubted(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> set[int]:
         """Return the HELD keys that are in doubt. The local replica gave the answers, so it is at least as recent."""

@@ -1,4 +1,8 @@
-"""Handles events that affect many claimed tasks: revocation, cancellation, shutdown, sessions and leases (pure)."""
+"""The part of `TaskLife` that handles events which affect many claimed tasks (pure).
+
+These are a revoked partition, cancellations, a shutdown, a new session and a change of the lease. `events.py` describes
+each event.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ class NodeEvents:
         self._store, self._steps = store, steps
 
     def adopted(self, event: RunsAdopted) -> None:
+        """Take over runs from the fast path."""
         for record in event.records:
             task = ClaimedTask(record=record, state=State.RUNNING)
             assert record.task.key not in self._store.records, "a run without a claim beside a claimed task of its key"
@@ -24,14 +29,15 @@ class NodeEvents:
                 self._claim_running(task)
 
     def _claim_running(self, task: ClaimedTask) -> None:
-        task.is_gone = task.is_claiming = True
+        """Claim a run that started without a claim, so that the next owner of its partition does not start it too."""
+        task.is_partition_revoked = task.is_claiming = True
         self._steps.out.claims.append((task.key, task.record.after))
 
     def revoked(self, origin: tuple[Source, int]) -> None:
         for task in self._store.all():
             self._give_back_duplicates(task, origin)
             if task.record.place.origin == origin:
-                self._leave(task)
+                self._stop_starting(task)
                 if task.state is State.RUNNING and not (task.attempt or task.is_claiming):
                     self._claim_running(task)
 
@@ -44,8 +50,8 @@ class NodeEvents:
             else:
                 task.duplicates.append(record)
 
-    def _leave(self, task: ClaimedTask) -> None:
-        task.is_gone = True
+    def _stop_starting(self, task: ClaimedTask) -> None:
+        task.is_partition_revoked = True
         if task.state is State.SUSPECTED:
             self._steps.drop(task)
         elif task.state is State.SETTLING:
@@ -55,7 +61,7 @@ class NodeEvents:
         self._store.is_stopping = True
         for task in self._store.all():
             self._give_back_duplicates(task, None)
-            self._leave(task)
+            self._stop_starting(task)
 
     def session_opened(self, session: int) -> None:
         store = self._store
@@ -67,7 +73,7 @@ class NodeEvents:
     def lease(self, *, is_held: bool) -> None:
         self._store.is_leased = is_held
         if not is_held:
-            self._store.all()
+            self._store.all()  # converts the undisturbed tasks, so that their runs are stopped too
         self._stop_unsafe_runs()
 
     def _stop_unsafe_runs(self) -> None:

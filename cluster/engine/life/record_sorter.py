@@ -1,7 +1,7 @@
 """Decodes dispatched records, and decides which take the fast path and which are claimed (pure).
 
-A task is claimed if its guarantee requires it, if it is a retry, if the ledger already has an entry for its key, or if it
-may have started on another node. Usually a whole batch takes the fast path, which costs one pass over its columns.
+A task is claimed if its guarantee requires it, if it is a retry, if the ledger already has an entry for its key, or if
+it may have started on another node. Usually a whole batch takes the fast path, which costs one pass over its columns.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _new = tuple.__new__
 
 
 class RecordSorter:
-    """Turns records into events for the two lifecycle cores.
+    """Turns records into events for `FastPath` and `TaskLife`.
 
     Args:
         terms: The guarantees of the handlers.
@@ -69,22 +69,22 @@ class RecordSorter:
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
         """Return the events for a batch. `claims` has the ledger's entries for its keys."""
         keys = decode_keys(records.keys)
-        is_usual = not claims and records.offsets[0] >= records.suspect_below
-        columns = decode_columns(records.values) if is_usual else None
-        if keys is not None and columns is not None and self._are_wanted(records, keys, columns):
+        is_common_case = not claims and records.offsets[0] >= records.suspect_below
+        columns = decode_columns(records.values) if is_common_case else None
+        if keys is not None and columns is not None and self._none_is_cancelled(records, keys, columns):
             terms = self._terms.terms_of(columns.handlers)
-            plain = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
-            if terms and (records.must_claim or plain == {False}):
-                return [RecordsArrived(records=_to_claim(records, keys, columns, terms))]
-            if plain == {True} and self._claimed.isdisjoint(keys):
+            at_least_once = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
+            if terms and (records.must_claim or at_least_once == {False}):
+                return [RecordsArrived(records=_records_to_claim(records, keys, columns, terms))]
+            if at_least_once == {True} and self._claimed.isdisjoint(keys):
                 return [_delivered(records, keys, columns)]
-        return self._one_by_one(records, claims, None)
+        return self._sort_individually(records, claims, None)
 
     def discard(self, records: RawRecords, outcome: str) -> list[Event | RecordsArrived]:
         """Return the events that mark these tasks with an outcome without running them."""
-        return self._one_by_one(records, {}, Drop(outcome=outcome))
+        return self._sort_individually(records, {}, Drop(outcome=outcome))
 
-    def _are_wanted(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
+    def _none_is_cancelled(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
         """Return whether none of these tasks is purged or being cancelled."""
         queue, rules, unwanted = records.place.queue, self._rules(), self._unwanted()
         if unwanted and any(key in unwanted for key in keys):
@@ -93,7 +93,7 @@ class RecordSorter:
             queue.handler, queue.lane, min(columns.submitted_ms)
         )
 
-    def _one_by_one(
+    def _sort_individually(
         self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None
     ) -> list[Event | RecordsArrived]:
         place, events = records.place, list[Event | RecordsArrived]()
@@ -128,7 +128,7 @@ class RecordSorter:
                 disposals[key] = disposal or Drop()
             unclaimed.append((key, offset, value, envelope))
         if unclaimed:
-            events.append(_with_options(records, unclaimed, disposals))
+            events.append(_delivered_with_options(records, unclaimed, disposals))
         return [*events, RecordsArrived(records=claimed)] if claimed else events
 
 
@@ -137,15 +137,15 @@ def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> De
     return Delivered(place=place, keys=keys, offsets=offsets, values=values, columns=columns, stored_s=stored_s)
 
 
-def _with_options(
+def _delivered_with_options(
     records: RawRecords, rows: Sequence[tuple[int, int, bytes, Envelope]], disposals: Mapping[int, Disposal]
 ) -> Delivered:
     keys, offsets, values, envelopes = zip(*rows, strict=True)
-    fields = ((one.handler, one.kind, one.arguments, one.submitted_ms) for one in envelopes)
-    plain = _delivered(records._replace(offsets=offsets, values=values), keys, Columns(*zip(*fields, strict=True)))
-    options = [(key, one.options) for key, one in zip(keys, envelopes, strict=True) if one.options]
+    fields = ((envelope.handler, envelope.kind, envelope.arguments, envelope.submitted_ms) for envelope in envelopes)
+    delivered = _delivered(records._replace(offsets=offsets, values=values), keys, Columns(*zip(*fields, strict=True)))
+    options = [(key, envelope.options) for key, envelope in zip(keys, envelopes, strict=True) if envelope.options]
     return replace(
-        plain,
+        delivered,
         disposals=disposals,
         expires_ms={key: found for key, each in options if (found := expiry_of(each))},
         traces={key: trace for key, each in options if (trace := trace_of(each))},
@@ -159,9 +159,9 @@ def _record(
     task = task_of(key, envelope, records.place.queue.priority, records.stored_s)
     released = 0
     if claim is not None and claim.after == envelope.after:
-        # Only a claim that still stands, and the one that it recovered, can have ended with their nodes.
+        # Only a claim that is still held, and the claim that it recovered, can have ended in a node death.
         released = claim.attempt - claim.standing() - claim.disturbed
-    deaths, retry_of = deaths_of(envelope.options), _dead_key(envelope.options)
+    deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
     return Record(task, envelope.after, records.place, offset, terms, value, deaths, retry_of, released)
 
 
@@ -174,16 +174,18 @@ def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) 
     return _new(Task, (key, key, 0, *call, 0, *details))
 
 
-def _to_claim(records: RawRecords, keys: Sequence[int], columns: Columns, terms: Mapping[str, Terms]) -> list[Record]:
+def _records_to_claim(
+    records: RawRecords, keys: Sequence[int], columns: Columns, terms: Mapping[str, Terms]
+) -> list[Record]:
     """Return the records of a batch in which none has options."""
     handlers, kinds, arguments, _ = columns
-    level, no = LEVELS[records.place.queue.priority], repeat(0)
-    fixed = repeat(level), no, no, repeat(records.stored_s), no, repeat(""), repeat(b"")
-    tasks = map(_new, repeat(Task), zip(keys, keys, no, handlers, arguments, kinds, *fixed, strict=False))
-    fields = tasks, no, repeat(records.place), records.offsets, map(terms.__getitem__, handlers), records.values
-    return list(map(_new, repeat(Record), zip(*fields, no, no, no, strict=False)))
+    level, zeros = LEVELS[records.place.queue.priority], repeat(0)
+    fixed = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
+    tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *fixed, strict=False))
+    fields = tasks, zeros, repeat(records.place), records.offsets, map(terms.__getitem__, handlers), records.values
+    return list(map(_new, repeat(Record), zip(*fields, zeros, zeros, zeros, strict=False)))
 
 
-def _dead_key(options: Mapping[str, Any]) -> int:
+def _retried_key(options: Mapping[str, Any]) -> int:
     found = options.get(RETRY_OF, 0)
     return found if type(found) is int and found > 0 else 0

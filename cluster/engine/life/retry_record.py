@@ -40,7 +40,7 @@ TRACEBACK_BYTES_MAX = 8000
 NODE_BYTES_MAX = 100
 REASON_BYTES_MAX = 40_000
 MORE_BYTES_MAX = 32_000  # how much the history and counts may add to a record within Kafka's message size limit
-UNKNOWN = Retry()
+DEFAULT_POLICY = Retry()
 
 
 def to_be_claimed(value: bytes) -> bytes:
@@ -83,7 +83,7 @@ class RetryPlanner:
     def decide(self, envelope: Envelope, fault: Fault, error: str) -> RetryDecision:
         """Decide whether a failed task is retried. `error` is the full error text."""
         handler = self._handlers.get(envelope.handler)
-        policy = UNKNOWN if handler is None else handler.retry
+        policy = DEFAULT_POLICY if handler is None else handler.retry
         decision = decide(policy, fault, failures_of(envelope), self._random)
         if isinstance(decision, Again):
             return RetryDecision(after_s=decision.after_s, rule=decision.rule)
@@ -119,7 +119,7 @@ class RetryPlanner:
         attempts = self.attempts(envelope, attempt, error, now_ms)
         options: dict[str, Any] = {**envelope.options, HISTORY: [list(each) for each in attempts]}
         options.pop(TRACEBACK, None)
-        if traceback := _end_of(error.partition("\n")[2], TRACEBACK_BYTES_MAX):
+        if traceback := _tail(error.partition("\n")[2], TRACEBACK_BYTES_MAX):
             options[TRACEBACK] = traceback
         options.pop(NODE_DEATHS, None)
         if deaths:
@@ -133,9 +133,9 @@ class RetryPlanner:
                 options[UNCOUNTED] = uncounted_of(envelope.options) + 1
         arguments = envelope.arguments if next_arguments is None else next_arguments
         record = replace(envelope, arguments=arguments, after=attempt, options=options)
-        hour_ms = due_ms(now_ms, after_s)
-        value = encode_delayed(Delayed(hour_ms, queue, encode_envelope(record, more_bytes=MORE_BYTES_MAX)))
-        return NextAttempt(topic=delay_topic(self.prefix, tier_s(hour_ms - now_ms)), value=value)
+        retry_ms = due_ms(now_ms, after_s)
+        value = encode_delayed(Delayed(retry_ms, queue, encode_envelope(record, more_bytes=MORE_BYTES_MAX)))
+        return NextAttempt(topic=delay_topic(self.prefix, tier_s(retry_ms - now_ms)), value=value)
 
 
 def history_of(envelope: Envelope) -> tuple[Attempt, ...]:
@@ -188,6 +188,6 @@ def cut(text: str, bytes_max: int) -> str:
     return text if len(raw) <= bytes_max else raw[:bytes_max].decode("utf-8", "ignore")
 
 
-def _end_of(text: str, bytes_max: int) -> str:
+def _tail(text: str, bytes_max: int) -> str:
     """Return at most the last `bytes_max` bytes of the text. A traceback ends with its innermost frames."""
     return text.encode("utf-8", "replace")[-bytes_max:].decode("utf-8", "ignore")

@@ -30,13 +30,13 @@ class RunRules:
     def begin(self, task: ClaimedTask) -> None:
         """Run, check or abandon a task whose claim has just been granted."""
         terms, steps, may_have_run = task.record.terms, self._steps, task.may_have_run
-        is_unknown = task.key < self._store.lost_below
+        is_from_lost_ledger = task.key < self._store.lost_below
         match terms.guarantee:
             case _ if task.is_resolved:
                 steps.run(task)
             case Guarantee.AT_MOST_ONCE if may_have_run:
                 self._abandon(task, f"attempt {task.attempt} was not started, because an earlier attempt may have run")
-            case Guarantee.EXACTLY_ONCE if may_have_run or is_unknown or task.record.retry_of:
+            case Guarantee.EXACTLY_ONCE if may_have_run or is_from_lost_ledger or task.record.retry_of:
                 steps.check_after(task, terms.settle_s)
             case Guarantee.EXACTLY_ONCE if terms.is_always_checked:
                 steps.check_after(task, 0.0)
@@ -51,17 +51,17 @@ class RunRules:
                 steps.mark(task, Outcome.DONE)
             case _ if task.session != store.session:
                 steps.claim_again(task)
-            case _ if store.leaves(task):
+            case _ if store.is_leaving(task):
                 steps.release(task)
             case Answer.NOT_DONE if not store.is_leased:
                 steps.release(task)
             case Answer.NOT_DONE:
                 self._run_unless_poison(task)
-            case Answer.UNKNOWN if store.now - task.asked_since >= CHECK_FOR_S:
+            case Answer.UNKNOWN if store.now - task.checking_since >= CHECK_FOR_S:
                 steps.doubt(task, event.why or "the check could not determine whether the task took effect")
             case Answer.UNKNOWN:
-                store.wait(task, State.SETTLING, store.now + check_again_s(task.asked))
-                task.asked += 1
+                store.wait(task, State.SETTLING, store.now + check_again_s(task.unknown_answers))
+                task.unknown_answers += 1
             case _:
                 assert_never(event.answer)
 

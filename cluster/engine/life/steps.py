@@ -1,4 +1,4 @@
-"""The individual steps of a claimed task (pure).
+"""The individual steps that `TaskLife` takes with a claimed task: calls to the ledger, the executor and Kafka (pure).
 
 Each step leaves the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the
 steps.
@@ -38,9 +38,9 @@ class Steps:
 
     def claim_again(self, task: ClaimedTask) -> None:
         """Claim an unfinished task that has lost its claim, or give it back if it is leaving this node."""
-        task.asked = 0
+        task.unknown_answers = 0
         task.is_recovered = task.is_resolved = False
-        if self._store.leaves(task):
+        if self._store.is_leaving(task):
             self.drop(task)
         else:
             self.claim(task)
@@ -64,13 +64,13 @@ class Steps:
     def mark(self, task: ClaimedTask, outcome: str) -> None:
         task.state, task.outcome = State.MARKING, outcome
         if task.attempt:
-            self.out.executes.setdefault(outcome, []).append((task.key, task.attempt))
+            self.out.claimed_marks.setdefault(outcome, []).append((task.key, task.attempt))
         else:
-            self.out.marks.setdefault(outcome, []).append(task.key)
+            self.out.unclaimed_marks.setdefault(outcome, []).append(task.key)
 
     def doubt(self, task: ClaimedTask, why: str) -> None:
         task.state, task.error = State.DOUBTING, why
-        self.out.single.append(Doubt(key=task.key, why=why))
+        self.out.unbatched.append(Doubt(key=task.key, why=why))
 
     # -- executor steps
 
@@ -80,7 +80,7 @@ class Steps:
             self.mark(task, Outcome.CANCELLED)
             return
         task.state, task.is_stopped = State.RUNNING, False
-        self.out.runs.append(_attempt(task, task.session, task.record.task.expires_ms))
+        self.out.runs.append(_run_of(task, task.session, task.record.task.expires_ms))
 
     def stop(self, task: ClaimedTask) -> None:
         if not (task.is_stopped or task.pending is not None):
@@ -89,7 +89,7 @@ class Steps:
 
     def check_after(self, task: ClaimedTask, wait_s: float) -> None:
         """Run the check after `wait_s`, the time that an earlier attempt's effect may need to become visible."""
-        task.asked, task.asked_since = 0, self._store.now
+        task.unknown_answers, task.checking_since = 0, self._store.now
         if wait_s > 0:
             self._store.wait(task, State.SETTLING, self._store.now + wait_s)
         else:
@@ -98,9 +98,9 @@ class Steps:
     def check(self, task: ClaimedTask) -> None:
         """Run the check. For a retry of a dead task, the first check asks about the dead task's key."""
         task.state = State.CHECKING
-        asked = _attempt(task, 0, 0)
+        run = _run_of(task, 0, 0)
         self.out.checks.append(
-            asked if task.may_have_run or not task.record.retry_of else asked._replace(key=task.record.retry_of)
+            run if task.may_have_run or not task.record.retry_of else run._replace(key=task.record.retry_of)
         )
 
     # -- Kafka steps
@@ -121,7 +121,7 @@ class Steps:
     ) -> None:
         """Store a retry, uncounted if `rule` is None. A run without a claim is attempt 1. See `StoreRetry`."""
         task.state = State.STORING_RETRY
-        self.out.single.append(
+        self.out.unbatched.append(
             StoreRetry(
                 key=task.key,
                 attempt=task.attempt or 1,
@@ -145,7 +145,7 @@ class Steps:
     ) -> None:
         task.state, task.outcome = State.STORING_DEAD, outcome
         attempt = task.attempt or 1
-        self.out.single.append(
+        self.out.unbatched.append(
             StoreDead(
                 key=task.key, attempt=attempt, reason=reason, error=error or reason, classes=classes, outcome=outcome
             )
@@ -164,20 +164,20 @@ class Steps:
             settled = [each for each in task.duplicates if is_final or each.after == task.record.after]
             for record in settled:
                 self.complete(record)
-            self._go_on_with([each for each in task.duplicates if each not in settled])
+            self._claim_next_duplicate([each for each in task.duplicates if each not in settled])
 
     def give_back(self, record: Record) -> None:
-        self.out.single.append(GiveBack(place=record.place, offsets=[record.offset]))
+        self.out.unbatched.append(GiveBack(place=record.place, offsets=[record.offset]))
 
     def drop(self, task: ClaimedTask) -> None:
-        """Give the record back unfinished. Nothing may be under way for it, and no claim of it may be left to end."""
+        """Give the record back unfinished. The task must have no step in progress, and no claim to end."""
         self.give_back(task.record)
         self._store.remove(task)
         if self._store.is_stopping:
             for record in task.duplicates:
                 self.give_back(record)
         else:
-            self._go_on_with(task.duplicates)
+            self._claim_next_duplicate(task.duplicates)
 
     def requeue(self, task: ClaimedTask) -> None:
         """Let a task that holds no claim wait for a worker again. One that is being cancelled is claimed and marked."""
@@ -186,30 +186,31 @@ class Steps:
         else:
             self.drop(task)
 
-    def _go_on_with(self, duplicates: list[Record]) -> None:
+    def _claim_next_duplicate(self, duplicates: list[Record]) -> None:
         if duplicates:
             task = ClaimedTask(record=duplicates[0], duplicates=duplicates[1:])
             self._store.add(task)
             self.claim(task)
 
 
-def _attempt(task: ClaimedTask, lease: int, expires_ms: int) -> Task:
-    one = task.record.task
+def _run_of(task: ClaimedTask, lease: int, expires_ms: int) -> Task:
+    """Return the task for the executor, with the current attempt number."""
+    template = task.record.task
     return _new(
         Task,
         (
-            one.seq,
-            one.key,
+            template.seq,
+            template.key,
             task.attempt,
-            one.handler,
-            one.arguments,
-            one.kind,
-            one.level,
+            template.handler,
+            template.arguments,
+            template.kind,
+            template.level,
             lease,
             expires_ms,
-            one.stored_s,
-            one.answered,
-            one.trace,
-            one.metadata,
+            template.stored_s,
+            template.answered,
+            template.trace,
+            template.metadata,
         ),
     )

@@ -26,9 +26,9 @@ since ended. A cancelled task follows the same steps, but is marked as cancelled
 
 Every record that arrives is either completed or given back, exactly once.
 
-Each key has one task, and further records of the key (*doubles*) wait for the first. If the key is executed, they all
-complete with it. Otherwise only those with the same `after` do, and the next one is claimed separately, because a retry
-record can arrive before the `fail` of its attempt is answered.
+Each key has one task, and further records of the key (*duplicates*) wait for the first. If the key is executed, they
+all complete with it. Otherwise only those with the same `after` do, and the next one is claimed separately, because a
+retry record can arrive before the `fail` of its attempt is answered.
 
 Undisturbed first runs of at-least-once tasks take the fast path instead (`fast_path.py`), at a third of the cost.
 """
@@ -181,9 +181,9 @@ class TaskLife:
             case RunsSucceeded():
                 self._apply(RunsSucceeded, self._batches.succeeded(event.keys, event.results))
             case MarkAnswered():
-                self._apply(MarkAnswered, self._batches.executed(event.keys, event.answers))
+                self._apply(MarkAnswered, self._batches.marked(event.keys, event.answers))
             case WriteAcked():
-                self._apply(WriteAcked, ((key, None) for key in self._batches.kept(event.keys)))
+                self._apply(WriteAcked, ((key, None) for key in self._batches.results_stored(event.keys)))
             case RunsEnded():
                 self._apply(RunsEnded, ((ended.key, ended) for ended in event.endings))
             case CheckAnswered():
@@ -242,8 +242,8 @@ class TaskLife:
                 self._steps.claim(task)
 
     def _claimed(self, event: ClaimAnswered) -> None:
-        own = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
-        self._node_events.session_opened(max(own, default=0))  # the answer may arrive before `SessionOpened`
+        own_sessions = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
+        self._node_events.session_opened(max(own_sessions, default=0))  # the answer may arrive before `SessionOpened`
         others = self._batches.claimed(event.keys, event.answers)
         self._apply(ClaimAnswered, ((key, (answer, key in event.doubted)) for key, answer in others))
 
@@ -251,7 +251,7 @@ class TaskLife:
         (answer, is_doubted), store, steps = detail, self._store, self._steps
         match answer.kind:
             case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED:
-                task.attempt, task.session, task.asked = answer.attempt, answer.session, 0
+                task.attempt, task.session, task.unknown_answers = answer.attempt, answer.session, 0
                 task.claims += 1
                 task.is_recovered = answer.kind is ClaimKind.RECOVER
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
@@ -263,7 +263,7 @@ class TaskLife:
                 elif task.record.is_suspect and task.is_recovered and not task.lost_attempts:
                     # It is not to blame, but after a release the next owner could not tell that from a death.
                     steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=task.record.deaths)
-                elif store.leaves(task) or not store.is_leased:
+                elif store.is_leaving(task) or not store.is_leased:
                     steps.release(task)
                 else:
                     self._rules.begin(task)
@@ -352,8 +352,8 @@ class TaskLife:
     # -- timers
 
     def _tick(self) -> None:
-        hints = self._store.timers.pop(self._store.now)
-        due = [key for at, key in hints if (task := self._store.tasks.get(key)) and task.due == at]
+        expired = self._store.timers.pop(self._store.now)
+        due = [key for at, key in expired if (task := self._store.tasks.get(key)) and task.due == at]
         self._apply(Tick, ((key, None) for key in due if self.state(key) is State.SETTLING))
 
     def _check_is_due(self, task: ClaimedTask, _: None) -> None:

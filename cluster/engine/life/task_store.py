@@ -68,9 +68,9 @@ class TaskStore:
         """Return whether any task of this node is running or about to run."""
         return self.is_fast_path_busy or bool(self.undisturbed) or any(t.state in BUSY for t in self.tasks.values())
 
-    def leaves(self, task: ClaimedTask) -> bool:
+    def is_leaving(self, task: ClaimedTask) -> bool:
         """Return whether the task must not start, because its partition was revoked or the node is stopping."""
-        return task.is_gone or self.is_stopping
+        return task.is_partition_revoked or self.is_stopping
 
     def wait(self, task: ClaimedTask, state: State, due: float) -> None:
         task.state, task.due = state, due

@@ -15,7 +15,7 @@ from quorate.executor.errors import TaskDied
 from quorate.executor.retries import DEATHS, class_names
 
 PLAIN = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
-KNOWN_MAX = 10_000  # cached pairs of handler and requested guarantee
+CACHED_MAX = 10_000  # cached pairs of handler and requested guarantee
 
 
 class HandlerTerms:
@@ -23,18 +23,18 @@ class HandlerTerms:
 
     def __init__(self, handlers: Mapping[str, Handler], default: Guarantee = Guarantee.AT_LEAST_ONCE) -> None:
         self._handlers, self._default = handlers, default
-        self._known: dict[tuple[str, str | None], tuple[Handler | None, Terms]] = {}
+        self._cache: dict[tuple[str, str | None], tuple[Handler | None, Terms]] = {}
 
     def terms(self, handler: str, wanted: str | None = None) -> Terms:
         """Return the terms for the guarantee `wanted` in a record. Raises `HandlerError` if it cannot be provided."""
         declared = self._handlers.get(handler)
-        known = self._known.get((handler, wanted))
-        if known is not None and known[0] is declared:
-            return known[1]
+        cached = self._cache.get((handler, wanted))
+        if cached is not None and cached[0] is declared:
+            return cached[1]
         terms = self._terms(handler, declared, wanted)
-        if len(self._known) >= KNOWN_MAX:
-            self._known.clear()
-        self._known[handler, wanted] = declared, terms
+        if len(self._cache) >= CACHED_MAX:
+            self._cache.clear()
+        self._cache[handler, wanted] = declared, terms
         return terms
 
     def terms_of(self, handlers: Iterable[str]) -> dict[str, Terms]:
@@ -52,13 +52,13 @@ class HandlerTerms:
             return PLAIN
 
     def _terms(self, name: str, declared: Handler | None, wanted: str | None) -> Terms:
-        asked = None if wanted is None else _guarantee(name, wanted)
+        requested = None if wanted is None else _guarantee(name, wanted)
         if declared is None:
-            return PLAIN if asked is None else Terms(guarantee=asked)
+            return PLAIN if requested is None else Terms(guarantee=requested)
         check = declared.check
         on_death = None if declared.retry is None else declared.retry.rule(class_names(TaskDied))[1]
         return Terms(
-            guarantee=declared.promises(default=self._default, wanted=asked),
+            guarantee=declared.promises(default=self._default, wanted=requested),
             is_always_checked=check is not None and check.when is CheckWhen.ALWAYS,
             settle_s=0.0 if check is None or check.is_fencing else check.settle_s,
             deaths_max=max(DEATHS, 0 if on_death is None else on_death.max_attempts),  # fewer deaths prove nothing
@@ -69,7 +69,7 @@ def _guarantee(name: str, text: object) -> Guarantee:
     try:
         return Guarantee(text)  # type: ignore[arg-type]
     except ValueError:
-        known = ", ".join(map(repr, map(str, Guarantee)))
+        names = ", ".join(map(repr, map(str, Guarantee)))
         raise HandlerError(
-            f"the task of handler {name!r} has the unknown guarantee {str(text)[:40]!r}: use one of {known}"
+            f"the task of handler {name!r} has the unknown guarantee {str(text)[:40]!r}: use one of {names}"
         ) from None

@@ -1,6 +1,6 @@
-"""The pauses between calls of a check that cannot determine a task's outcome.
+"""The timers of tasks that wait for their next check, and the backoff between checks that answer unknown (pure).
 
-A popped timer is only a hint, because its task may have moved on. It counts if the task still waits for that moment.
+Timers are never cancelled, so the caller must ignore an expired timer whose task no longer waits for that time.
 """
 
 from __future__ import annotations
@@ -11,11 +11,13 @@ CHECK_FIRST_S, CHECK_LONGEST_S = 1.0, 60.0
 CHECK_FOR_S = 600.0  # after this, the task is in doubt
 
 
-def check_again_s(asked: int) -> float:
-    return min(CHECK_LONGEST_S, CHECK_FIRST_S * (1 << min(asked, 10)))
+def check_again_s(unknown_answers: int) -> float:
+    return min(CHECK_LONGEST_S, CHECK_FIRST_S * (1 << min(unknown_answers, 10)))
 
 
 class Timers:
+    """A heap of `(due time, key)` pairs."""
+
     def __init__(self) -> None:
         self._heap: list[tuple[float, int]] = []
 

@@ -2,8 +2,9 @@
 
     backlog_s = the handler's unfinished tasks x its mean run time / the slots of its lane on all nodes
 
-Tasks that this node admitted since the last count are added, so that a burst is noticed at once. A handler whose run
-time is unmeasured, or whose lane has no slots, is refused only if it fills a node's index. Delayed tasks do not count.
+Tasks that this node admitted since the last count are added, so that a burst is noticed immediately. A handler whose
+run time is unmeasured, or whose lane has no slots, is refused only if it fills a node's index. Delayed tasks do not
+count.
 """
 
 from __future__ import annotations
@@ -27,21 +28,21 @@ class Admission:
         self._by_handler, self._by_lane = Counter[str](), Counter[str]()  # admitted since the last count
         self._expected: dict[str, int] = {}
 
-    def update(self, seen: ClusterBacklog) -> None:
+    def update(self, cluster: ClusterBacklog) -> None:
         """Use a new count. It may not include the latest admissions yet, so these stay a lower bound until the next."""
         self._expected = {name: self.seen.tasks.get(name, 0) + count for name, count in self._by_handler.items()}
-        self.seen, self._by_handler, self._by_lane = seen, Counter(), Counter()
+        self.seen, self._by_handler, self._by_lane = cluster, Counter(), Counter()
 
     def admit(self, handler: str, lane: str, count: int, max_backlog_s: float) -> Submitted | None:
         """Count `count` new tasks and return None, or return the refusal."""
-        seen = self.seen
-        tasks = max(seen.tasks.get(handler, 0), self._expected.get(handler, 0)) + self._by_handler[handler]
-        slots = seen.lanes[lane].slots if lane in seen.lanes else 0
-        backlog_s = tasks * seen.run_s.get(handler, 0.0) / slots if slots else 0.0
+        cluster = self.seen
+        tasks = max(cluster.tasks.get(handler, 0), self._expected.get(handler, 0)) + self._by_handler[handler]
+        slots = cluster.lanes[lane].slots if lane in cluster.lanes else 0
+        backlog_s = tasks * cluster.run_s.get(handler, 0.0) / slots if slots else 0.0
         if backlog_s > max_backlog_s:
             why = f"{backlog_s:,.0f} s of work waiting, the limit is {max_backlog_s:,.0f} s"
             retry_after_s = max(backlog_s - max_backlog_s, RETRY_AFTER_MIN_S)
-        elif handler in seen.filling:
+        elif handler in cluster.filling:
             why = f"a backlog that has pushed a node's index over its limit of {INDEX_BYTES_MAX >> 20} MiB"
             retry_after_s = RETRY_AFTER_FULL_INDEX_S
         else:
@@ -53,5 +54,5 @@ class Admission:
 
     def backlog(self, lane: str) -> LaneBacklog:
         """Return a lane's backlog, including the tasks admitted since the last count."""
-        seen = self.seen.lanes.get(lane, LaneBacklog())
-        return replace(seen, records=seen.records + self._by_lane[lane])
+        cluster = self.seen.lanes.get(lane, LaneBacklog())
+        return replace(cluster, records=cluster.records + self._by_lane[lane])

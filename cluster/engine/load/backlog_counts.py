@@ -1,6 +1,6 @@
 """The cluster's backlog, summed from what each node reports about its index (pure).
 
-Reports are about a second old. While a partition changes hands, nobody reports it, or its new owner has read only a
+Reports are about a second old. While a partition changes hands, no node reports it, or its new owner has read only a
 part. The last complete counts then serve as a lower bound, so that tasks neither vanish nor count twice.
 """
 
@@ -144,14 +144,14 @@ class BacklogCounter:
                 continue  # from a previous owner
             reported.update(summary.partitions)
             for one in summary.counts:
-                work = one.handler, one.kind if one.handler else one.lane
-                counts[work] = add_counts(counts[work], one) if work in counts else one
+                handler_kind = one.handler, one.kind if one.handler else one.lane
+                counts[handler_kind] = add_counts(counts[handler_kind], one) if handler_kind in counts else one
         is_complete = 0 < partitions <= len(reported)
         if is_complete:
             self._complete, self._complete_ms = counts, now_ms
         elif now_ms - self._complete_ms < FALLBACK_MS:
-            for work, before in self._complete.items():
-                counts[work] = max(counts.get(work, before), before, key=unfinished)
+            for handler_kind, before in self._complete.items():
+                counts[handler_kind] = max(counts.get(handler_kind, before), before, key=unfinished)
         return counts.values(), is_complete
 
 

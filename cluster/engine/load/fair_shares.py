@@ -46,10 +46,12 @@ def plan_share(
     is_any_short = any(share.wanted > share.held for share in others.values())
     if not is_any_short and wanted <= mine.held <= total:
         return ShareRequest(mine.held, *mine)
-    part = divide_fairly(total, {session: share.wanted for session, share in others.items()} | {own: wanted}, turn)[own]
-    if part >= mine.held:
-        return ShareRequest(mine.held, part, wanted)
-    return ShareRequest(part, min(mine.held, max(part, used.running, used.limit)), wanted)
+    fair_part = divide_fairly(
+        total, {session: share.wanted for session, share in others.items()} | {own: wanted}, turn
+    )[own]
+    if fair_part >= mine.held:
+        return ShareRequest(mine.held, fair_part, wanted)
+    return ShareRequest(fair_part, min(mine.held, max(fair_part, used.running, used.limit)), wanted)
 
 
 def divide_fairly(total: int, wants: Mapping[int, int], turn: int) -> dict[int, int]:
@@ -64,6 +66,6 @@ def divide_fairly(total: int, wants: Mapping[int, int], turn: int) -> dict[int, 
             parts[session] += more
             left -= more
         short = [session for session in short if parts[session] < wants[session]]
-    for place in range(min(left, len(short))):
-        parts[short[(turn + place) % len(short)]] += 1
+    for index in range(min(left, len(short))):
+        parts[short[(turn + index) % len(short)]] += 1
     return parts

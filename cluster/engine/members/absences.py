@@ -21,7 +21,10 @@ class Absences:
         self._observed_at = -math.inf
 
     def overdue(self, absent: Collection[int], refusing: Collection[int], now: float) -> set[int]:
-        """Record an observation and return the sessions to evict. `refusing`: those whose port refused a connection."""
+        """Record an observation and return the sessions to evict.
+
+        `refusing` are the absent sessions whose port has refused a connection.
+        """
         before = self._absent if now - self._observed_at < STALL_S else {}
         self._absent, self._observed_at = {}, now
         for session in absent:

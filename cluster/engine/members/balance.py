@@ -27,14 +27,14 @@ def balanced(owners: Sequence[int], candidates: Collection[int]) -> list[int]:
     rest = {session: [number for number in numbers if number >= SPREAD] for session, numbers in held.items()}
     # Extra numbers stay where they are, or else go to the sessions that have the fewest numbers.
     order = sorted(held, key=lambda session: (-len(first[session]), len(rest[session])))
-    _deal(first, range(min(SPREAD, len(owners))), order)
+    _even_out(first, range(min(SPREAD, len(owners))), order)
     held = {session: first[session] + rest[session] for session in held}
-    _deal(held, range(len(owners)), sorted(held, key=lambda session: (-len(held[session]), -len(first[session]))))
+    _even_out(held, range(len(owners)), sorted(held, key=lambda session: (-len(held[session]), -len(first[session]))))
     planned = {number: session for session, numbers in held.items() for number in numbers}
     return [planned[number] for number in range(len(owners))]
 
 
-def _deal(held: dict[int, list[int]], numbers: range, order: Sequence[int]) -> None:
+def _even_out(held: dict[int, list[int]], numbers: range, order: Sequence[int]) -> None:
     """Even out `held`. Sessions give up their last numbers, and those early in `order` get one more than the others."""
     each, extra = divmod(len(numbers), len(order))
     quotas = {session: each + (rank < extra) for rank, session in enumerate(order)}

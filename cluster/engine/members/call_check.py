@@ -28,14 +28,14 @@ def refuse_call(
         if parameters is None:
             return None
         declared = f"{handler}({parameters.replace('=', '=..')})"
-        strays = [name for name in unsure if not takes_by_name(parameters, name)]
+        unknown = [name for name in unsure if not takes_by_name(parameters, name)]
         reason = misfit(parameters, *call)
-        if strays:
-            hint = meant_option(strays[0])
+        if unknown:
+            hint = meant_option(unknown[0])
             reasons.append(
-                f"{declared} has no parameter {strays[0]!r}: {hint} (to pass an argument with that name, use client.options().submit(...))"
+                f"{declared} has no parameter {unknown[0]!r}: {hint} (to pass an argument with that name, use client.options().submit(...))"
                 if reason is None
-                else f"{declared} has no parameter {strays[0]!r}: {hint}"
+                else f"{declared} has no parameter {unknown[0]!r}: {hint}"
             )
         elif reason is not None:
             reasons.append(f"{declared} cannot be called with these arguments: {reason}")
@@ -47,8 +47,8 @@ def refuse_call(
 def other_function(handler: str, module: str, loaded: Collection[str]) -> str:
     """Return a warning if nodes run this handler's name with a function from another module than the submitted one, else "".
 
-    `loaded` holds the module of the handler on each node, "" where it is unknown. A mismatch is not refused, because it is also what a
-    handler looks like while it moves to another module, or when callers import a stub of it.
+    `loaded` holds the module of the handler on each node, "" where it is unknown. A mismatch is not refused, because it
+    is also what a handler looks like while it moves to another module, or when callers import a stub of it.
     """
     others = sorted(each for each in loaded if each and not _may_be_same_module(module, each))
     if not others:

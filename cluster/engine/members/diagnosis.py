@@ -82,15 +82,15 @@ def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
             values[name][value].append(machine.node)
     for name, by_value in values.items():
         if len(by_value) > 1:
-            told = ", ".join(f"{value} on {' and '.join(nodes)}" for value, nodes in sorted(by_value.items()))
+            listing = ", ".join(f"{value} on {' and '.join(nodes)}" for value, nodes in sorted(by_value.items()))
             is_version = name == "version"
-            do = (
+            advice = (
                 "finish the rolling upgrade"
                 if is_version
                 else f"restart all nodes with the same --{name.replace('_', '-')}"
             )
             yield Finding(
-                is_wrong=not is_version, about="cluster", sentence=f"{name} differs between nodes ({told}): {do}"
+                is_wrong=not is_version, about="cluster", sentence=f"{name} differs between nodes ({listing}): {advice}"
             )
 
 

@@ -1,4 +1,7 @@
-"""The handlers that the other nodes have, according to their news (pure). Nodes need not have the same handlers."""
+"""The handlers that the other nodes have, according to their status reports (pure).
+
+Nodes need not have the same handlers.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Summarizes the cluster's health from the reports of its nodes, for `quorate status` (pure).
 
-The cluster is well if every member responds and is ready, there is a leader, no task is in doubt, and no upgrade is
+The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, and no upgrade is
 stalled. Dead tasks and possible double effects are reported, but do not count against it.
 """
 
@@ -36,7 +36,7 @@ def health(views: Sequence[NodeView]) -> Health:
     ready = sum(view.ready for view in views)
     leader = next((view.name for view in views if view.is_leader), "")
     counts = {name: max((view.counters.get(name, 0) for view in views), default=0) for name in COUNTED}
-    leads = f"the leader is {leader}" if leader else "there is no leader"
+    leader_text = f"the leader is {leader}" if leader else "there is no leader"
     return Health(
         is_well=0 < len(members) == ready and bool(leader) and not counts["in_doubt"] and not is_upgrade_stalled(views),
         nodes=len(members),
@@ -44,7 +44,7 @@ def health(views: Sequence[NodeView]) -> Health:
         leader=leader,
         counts=counts,
         sentences=(
-            f"{ready} of {len(members)} nodes are ready; {leads}",
+            f"{ready} of {len(members)} nodes are ready; {leader_text}",
             *(
                 f"{view.name} is drained and accepts no tasks; resume it with `quorate member drain {view.peer} --undo`"
                 for view in views
@@ -52,7 +52,7 @@ def health(views: Sequence[NodeView]) -> Health:
             ),
             *pending_upgrade(views),
             *ledger_loss(views),
-            *(f"{counts[name]} {said}" for name, said in COUNTED.items() if counts[name]),
+            *(f"{counts[name]} {message}" for name, message in COUNTED.items() if counts[name]),
         ),
     )
 

@@ -1,7 +1,8 @@
-"""A node's side of partition ownership: which grants its readers hold, and what it reports to the table (pure).
+"""A node's side of partition ownership: the partitions that it may read, and what it reports to the ledger (pure).
 
-A grant ends on the node before its release is proposed, and an ended grant is never applied again. If the table still
-shows it, for example after the lease has lapsed and been renewed, the node releases it and gets a new epoch.
+A *grant* is the ownership of one partition number for one epoch (`tables/partitions.py`). It ends on the node before
+its release is proposed, and an ended grant is never applied again. If the table still shows it, for example after the
+lease has lapsed and been renewed, the node releases it and gets a new epoch.
 """
 
 from __future__ import annotations
@@ -61,8 +62,8 @@ class NodeGrants:
             if session == node.session != NOBODY:
                 grant = Grant(epoch, is_clean, is_leaving or not node.may_own)
                 match self._advance(number, grant, number in released, now):
-                    case Grant() as kept:
-                        grants[number] = kept
+                    case Grant() as current:
+                        grants[number] = current
                     case release:
                         self._ended[number] = release
                         releases.append(release)

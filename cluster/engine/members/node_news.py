@@ -64,9 +64,9 @@ class NodeNews:
 
 
 def encode_news(news: NodeNews) -> bytes:
-    """Encode the news. It has no "reads" field, so nodes of version 0.2 forward no tasks to this node."""
+    """Encode a status. It has no "reads" field, so nodes of version 0.2 forward no tasks to this node."""
     index = news.index
-    told = {
+    data = {
         "name": news.name,
         "api": news.api,
         "waiters": news.has_waiters,
@@ -87,28 +87,28 @@ def encode_news(news: NodeNews) -> bytes:
             for key, one in list(news.progress.items())[-PROGRESS_MAX:]
         ],
     }
-    return json.dumps(told, separators=(",", ":")).encode()
+    return json.dumps(data, separators=(",", ":")).encode()
 
 
 def _bounded(parameters: Mapping[str, str]) -> dict[str, str]:
-    told: dict[str, str] = {}
-    room = PARAMETERS_CHARACTERS_MAX
+    included: dict[str, str] = {}
+    size_left = PARAMETERS_CHARACTERS_MAX
     for name, text in parameters.items():
-        room -= len(name) + len(text)
-        if room < 0:
+        size_left -= len(name) + len(text)
+        if size_left < 0:
             break
-        told[name] = text
-    return told
+        included[name] = text
+    return included
 
 
 def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
     """Return the largest counts that fit, and the sum of the others for each lane, without a handler name."""
     named: list[QueueCount] = []
     rest: dict[str, QueueCount] = {}
-    room = COUNTS_BYTES_MAX
+    size_left = COUNTS_BYTES_MAX
     for one in sorted(counts, key=unfinished, reverse=True):
-        if room > 0:
-            room -= len(json.dumps(one))
+        if size_left > 0:
+            size_left -= len(json.dumps(one))
             named.append(one)
         else:
             rest[one.lane] = add_counts(one._replace(handler="", kind=""), rest.get(one.lane, _NO_TASKS))
@@ -118,29 +118,29 @@ def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
 def decode_news(status: bytes) -> NodeNews:
     """Decode a status. The result is empty if the peer has just started or its status cannot be read."""
     try:
-        told = json.loads(status or b"{}")
+        data = json.loads(status or b"{}")
         return NodeNews(
-            name=str(told.get("name", "")),
-            api=str(told.get("api", "")),
+            name=str(data.get("name", "")),
+            api=str(data.get("api", "")),
             lanes={
                 str(lane): LaneLoad(slots=int(slots), mean_s=float(mean_s))
-                for lane, (slots, mean_s) in told.get("lanes", {}).items()
+                for lane, (slots, mean_s) in data.get("lanes", {}).items()
             },
-            handlers=tuple(str(name) for name in told.get("handlers", ())),
-            absent=tuple(str(name) for name in told.get("absent", ())),
-            parameters={str(name): str(text) for name, text in told.get("parameters", {}).items()},
-            modules={str(name): str(text) for name, text in told.get("modules", {}).items()},
-            run_s={str(name): float(run_s) for name, run_s in told.get("run_s", {}).items()},
-            running={str(name): int(count) for name, count in told.get("running", {}).items()},
-            max_running={str(name): int(count) for name, count in told.get("max_running", {}).items()},
-            max_rate={str(name): float(rate) for name, rate in told.get("max_rate", {}).items()},
-            index=_index(*told["index"]) if "index" in told else _parked(*told.get("parked", ({}, 0))),
-            delayed=None if told.get("delayed") is None else int(told["delayed"]),
-            has_waiters=bool(told.get("waiters")),
-            in_flight=tuple(int(key) for key in told.get("in_hand", ())),
+            handlers=tuple(str(name) for name in data.get("handlers", ())),
+            absent=tuple(str(name) for name in data.get("absent", ())),
+            parameters={str(name): str(text) for name, text in data.get("parameters", {}).items()},
+            modules={str(name): str(text) for name, text in data.get("modules", {}).items()},
+            run_s={str(name): float(run_s) for name, run_s in data.get("run_s", {}).items()},
+            running={str(name): int(count) for name, count in data.get("running", {}).items()},
+            max_running={str(name): int(count) for name, count in data.get("max_running", {}).items()},
+            max_rate={str(name): float(rate) for name, rate in data.get("max_rate", {}).items()},
+            index=_index(*data["index"]) if "index" in data else _parked(*data.get("parked", ({}, 0))),
+            delayed=None if data.get("delayed") is None else int(data["delayed"]),
+            has_waiters=bool(data.get("waiters")),
+            in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))
-                for key, done, total, note in told.get("progress", ())
+                for key, done, total, note in data.get("progress", ())
             },
         )
     except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):

@@ -17,15 +17,15 @@ def claimed_status(status: TaskStatus, claim: Claim, *, is_open: bool, node: str
     `is_open` is whether the claiming session may still run the task, and `node` is that session's node. `why` is the
     reason if the task is in doubt.
     """
-    told = replace(status, attempt=claim.attempt, session=claim.session)
+    updated = replace(status, attempt=claim.attempt, session=claim.session)
     match claim.state:
         case ClaimState.IN_DOUBT:
-            return replace(told, state=TaskState.IN_DOUBT, node=node or None, error=why, progress=None)
+            return replace(updated, state=TaskState.IN_DOUBT, node=node or None, error=why, progress=None)
         case ClaimState.ENDED:
-            return replace(told, state=TaskState.RETRYING, node=None, session=0, progress=None)
+            return replace(updated, state=TaskState.RETRYING, node=None, session=0, progress=None)
         case ClaimState.HELD if is_open:
-            return replace(told, state=TaskState.RUNNING, node=status.node or node or None)
+            return replace(updated, state=TaskState.RUNNING, node=status.node or node or None)
         case ClaimState.HELD:
-            return replace(told, state=TaskState.WAITING, node=node or None, progress=None)
+            return replace(updated, state=TaskState.WAITING, node=node or None, progress=None)
         case ClaimState.RELEASED:
             return status  # the claim was released before the run, so the task waits like any other

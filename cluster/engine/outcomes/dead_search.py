@@ -2,8 +2,8 @@
 
 A record counts only if the ledger has marked its key as dead or abandoned. This excludes a task whose node died between
 the record and the mark, and that later succeeded. A record that is not a task has no mark, and is identified by its
-*place* (partition and offset). Settled records are skipped unless the query names their key or place. Each key is
-returned at most once.
+*place* (partition and offset). *Settled* records, which an operator has retried or discarded, are skipped unless the
+query names their key or place. Each key is returned at most once.
 """
 
 from __future__ import annotations
@@ -122,16 +122,16 @@ def is_task(key: bytes, dead: DeadRecord) -> int:
 
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     """Return the envelope of a new task that retries the dead task `key`."""
-    kept = {name: value for name, value in envelope.options.items() if name not in PAST_OPTIONS}
+    options = {name: value for name, value in envelope.options.items() if name not in PAST_OPTIONS}
     if ASKED in envelope.options:
-        kept = {name: value for name, value in kept.items() if name != GUARANTEE}
-        kept |= {GUARANTEE: envelope.options[ASKED]} if envelope.options[ASKED] else {}
+        options = {name: value for name, value in options.items() if name != GUARANTEE}
+        options |= {GUARANTEE: envelope.options[ASKED]} if envelope.options[ASKED] else {}
     return Envelope(
         handler=envelope.handler,
         kind=envelope.kind,
         arguments=envelope.arguments,
         submitted_ms=now_ms,
-        options={**kept, RETRY_OF: key},
+        options={**options, RETRY_OF: key},
     )
 
 

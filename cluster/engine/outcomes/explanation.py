@@ -94,7 +94,7 @@ class _Explainer:
                 yield "unknown", status.error or "no task has this key: the key was never issued"
                 return
             case TaskState.DONE:
-                yield "done", "the task succeeded" + self._last(RunState.DONE)
+                yield "done", "the task succeeded" + self._last_run(RunState.DONE)
             case TaskState.DEAD:
                 yield from self._dead()
             case TaskState.CANCELLED:
@@ -102,7 +102,7 @@ class _Explainer:
             case TaskState.EXPIRED:
                 yield (
                     "expired",
-                    "the task expired" + self._last(RunState.EXPIRED) + " before it could start, and will not run",
+                    "the task expired" + self._last_run(RunState.EXPIRED) + " before it could start, and will not run",
                 )
             case TaskState.IN_DOUBT:
                 since = f" since {self._at(facts.since_ms)}" if facts.since_ms else ""
@@ -114,29 +114,29 @@ class _Explainer:
                     f"`quorate doubt resolve {status.key} --executed` if it did, or use `--retry` if it did not",
                 )
             case TaskState.RUNNING:
-                yield from self._in_hand()
+                yield from self._dispatched()
             case TaskState.DELAYED | TaskState.RETRYING | TaskState.WAITING:
-                yield from self._waits()
-        yield from self._more_than_once()
+                yield from self._waiting()
+        yield from self._repeated_runs()
 
     # -- waiting tasks
 
-    def _waits(self) -> Iterator[tuple[str, str]]:
+    def _waiting(self) -> Iterator[tuple[str, str]]:
         facts, status = self._facts, self._facts.status
         is_due = status.due_ms <= facts.now_ms
         if status.state is TaskState.RETRYING:
-            why = f": {_line(status.error)}" if status.error else ""
+            why = f": {_first_line(status.error)}" if status.error else ""
             then = "" if is_due else f". The next attempt is at {self._at(status.due_ms)}"
             yield "retrying", f"attempt {status.attempt} failed{why}{then}"
         elif not is_due:
             then = "will run" if status.when_due == WhenDue.RUN else "will be queued in its lane"
             yield "delayed", f"the task is delayed and {then} at {self._at(status.due_ms)}"
-        hurdles = list(self._hurdles())
-        yield from hurdles
-        if is_due and not hurdles:
+        obstacles = list(self._obstacles())
+        yield from obstacles
+        if is_due and not obstacles:
             yield self._queued()
 
-    def _hurdles(self) -> Iterator[tuple[str, str]]:
+    def _obstacles(self) -> Iterator[tuple[str, str]]:
         """Yield the obstacles that keep the task from running even when it is due."""
         facts, status = self._facts, self._facts.status
         if not facts.has_leader:
@@ -153,10 +153,10 @@ class _Explainer:
                 f"see `quorate explain {first.key}`",
             )
         for one in facts.paused:
-            sort, name = one.subject.kind, one.subject.name
+            kind, name = one.subject.kind, one.subject.name
             yield (
-                f"{sort}-paused",
-                f"{sort} {name!r} was paused by {one.who} at {self._at(one.at_ms)}: resume it with `quorate resume {one.subject}`",
+                f"{kind}-paused",
+                f"{kind} {name!r} was paused by {one.who} at {self._at(one.at_ms)}: resume it with `quorate resume {one.subject}`",
             )
         if facts.handler and not facts.is_handler_known:
             yield (
@@ -167,10 +167,10 @@ class _Explainer:
         if facts.each_tenant and status.state is TaskState.WAITING and status.due_ms <= facts.now_ms:
             yield self._tenant_limit()
         elif status.state is TaskState.WAITING and status.attempt:
-            whose = f"on {status.node}" if status.node else "on a node that is gone"
+            where = f"on {status.node}" if status.node else "on a node that is gone"
             yield (
                 "taken-over-soon",
-                f"attempt {status.attempt} {whose} ended without reporting an outcome; "
+                f"attempt {status.attempt} {where} ended without reporting an outcome; "
                 "a node should take over the task within a few seconds",
             )
 
@@ -195,7 +195,7 @@ class _Explainer:
             if limit := self._handler_limit(facts.handler_here):
                 return "handler-limit", f"the task is queued: {limit}"
             backlog = facts.backlog
-            work = f" (about {_span(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""
+            work = f" (about {_duration(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""
             if backlog.records > 1:
                 return (
                     "lane-full",
@@ -216,20 +216,25 @@ class _Explainer:
 
     # -- dispatched tasks
 
-    def _in_hand(self) -> Iterator[tuple[str, str]]:
+    def _dispatched(self) -> Iterator[tuple[str, str]]:
         status, place = self._facts.status, self._facts.place
         where = f"on {status.node}" if status.node else "on a node"
         if place is None:
             yield "running", f"the task is running or queued {where}"
         elif place.running_s is not None:
-            far = status.progress
-            told = (
-                f"; progress: {far.done:g}" + (f" of {far.total:g}" if far.total else "") + f" {far.note}"
-                if far
+            progress = status.progress
+            progress_text = (
+                f"; progress: {progress.done:g}"
+                + (f" of {progress.total:g}" if progress.total else "")
+                + f" {progress.note}"
+                if progress
                 else ""
             )
             process = f" in process {place.pid}" if place.pid else ""
-            yield "running", f"the task has been running {where}{process} for {_span(place.running_s)}{told.rstrip()}"
+            yield (
+                "running",
+                f"the task has been running {where}{process} for {_duration(place.running_s)}{progress_text.rstrip()}",
+            )
         else:
             yield from self._in_queue(place, where)
 
@@ -237,7 +242,7 @@ class _Explainer:
         """Explain a task that is queued in this node's executor."""
         facts = self._facts
         if facts.paused:
-            yield from self._hurdles()
+            yield from self._obstacles()
             return
         if limit := self._handler_limit(place):
             yield "handler-limit", f"the task is queued {where}: {limit}"
@@ -276,14 +281,14 @@ class _Explainer:
 
     def _longest(self) -> str:
         one = self._facts.longest
-        return f". The longest-running task is {one.handler} {one.key} ({_span(one.running_s)})" if one else ""
+        return f". The longest-running task is {one.handler} {one.key} ({_duration(one.running_s)})" if one else ""
 
     # -- finished tasks
 
     def _dead(self) -> Iterator[tuple[str, str]]:
         status = self._facts.status
-        died = self._last(RunState.DEAD, RunState.ABANDONED)
-        yield "dead", f"the task failed permanently{died}: {_line(status.error)}"
+        died = self._last_run(RunState.DEAD, RunState.ABANDONED)
+        yield "dead", f"the task failed permanently{died}: {_first_line(status.error)}"
         yield (
             "advice",
             f"see the details with `quorate dead show {status.key}`, or retry the task with `quorate dead retry {status.key}`",
@@ -292,26 +297,26 @@ class _Explainer:
     def _cancelled(self) -> Iterator[tuple[str, str]]:
         purge = next((one for one in self._facts.purged if one.at_ms >= self._facts.submitted_ms > 0), None)
         if purge is None:
-            yield "cancelled", "the task was cancelled" + self._last(RunState.CANCELLED)
+            yield "cancelled", "the task was cancelled" + self._last_run(RunState.CANCELLED)
         else:
             yield "purged", f"{purge.who} purged {purge.subject} at {self._at(purge.at_ms)}, before the task ran"
 
-    def _last(self, *states: RunState) -> str:
+    def _last_run(self, *states: RunState) -> str:
         run = next((run for run in self._facts.runs if run.state in states), None)
         if run is None:
             return ""
-        took = f" after {_span(run.run_s)}" if run.run_s else ""
+        took = f" after {_duration(run.run_s)}" if run.run_s else ""
         return f" at {self._at(run.ended_ms)} on {run.node}{took}"
 
-    def _more_than_once(self) -> Iterator[tuple[str, str]]:
+    def _repeated_runs(self) -> Iterator[tuple[str, str]]:
         """Explain repeated runs: duplicate completions, attempts without an outcome, and earlier failures."""
         runs = [run for run in reversed(self._facts.runs) if run.attempt]
         ends = [run for run in runs if run.state == RunState.DONE]
         if len(ends) > 1:
-            told = " and ".join(f"at {self._at(run.ended_ms)} on {run.node}" for run in ends)
+            text = " and ".join(f"at {self._at(run.ended_ms)} on {run.node}" for run in ends)
             yield (
                 "ran-twice",
-                f"the task ran to completion {len(ends)} times, {told}: the first node was stopped or disconnected before "
+                f"the task ran to completion {len(ends)} times, {text}: the first node was stopped or disconnected before "
                 "a quorum had marked the task as executed, so it was delivered again. The at-least-once guarantee allows this; "
                 f"to prevent it, use exactly-once with a check (see {GUARANTEES})",
             )
@@ -327,7 +332,7 @@ class _Explainer:
             times = "once" if len(failed) == 1 else f"{len(failed)} times"
             yield (
                 "failed-before",
-                f"the task failed {times} earlier and was retried; last error: {_line(failed[-1].error)}",
+                f"the task failed {times} earlier and was retried; last error: {_first_line(failed[-1].error)}",
             )
 
     # -- formatting
@@ -336,16 +341,16 @@ class _Explainer:
         """Format a local time, with the date unless it is today, and with the remaining time if it is in the future."""
         at = datetime.fromtimestamp(at_ms / 1000, UTC).astimezone(self._zone)
         today = datetime.fromtimestamp(self._facts.now_ms / 1000, UTC).astimezone(self._zone).date()
-        told = f"{at:%H:%M:%S}" if at.date() == today else f"{at:%Y-%m-%d %H:%M:%S}"
+        text = f"{at:%H:%M:%S}" if at.date() == today else f"{at:%Y-%m-%d %H:%M:%S}"
         ahead_s = (at_ms - self._facts.now_ms) / 1000
-        return f"{told} (in {_span(ahead_s)})" if ahead_s > 0 else told
+        return f"{text} (in {_duration(ahead_s)})" if ahead_s > 0 else text
 
 
-def _line(error: str | None) -> str:
+def _first_line(error: str | None) -> str:
     return (error or "no reason is recorded").partition("\n")[0]
 
 
-def _span(seconds: float) -> str:
+def _duration(seconds: float) -> str:
     for unit, size_s in (("days", 86_400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * size_s:
             return f"{seconds / size_s:.3g} {unit}"

@@ -13,11 +13,8 @@ from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock,
 from quorate.cluster.values.log.records import StoredRecord, parse_place
 from quorate.cluster.values.views import RunView, TaskFilter
 
-SAMPLED = (
-    RunState.DONE,
-    RunState.CANCELLED,
-    RunState.EXPIRED,
-)  # under high load, the history keeps only a sample of the runs in these states
+# Under high load, the history keeps only a sample of the runs in these states.
+SAMPLED = (RunState.DONE, RunState.CANCELLED, RunState.EXPIRED)
 LATE_MS = 120_000  # tolerance between a block's timestamp and its runs, for Kafka outages and clock skew
 
 
@@ -51,7 +48,7 @@ class HistorySearch:
         self.cursor = f"{record.offset}:0"
         try:
             block = decode_block(record.value)
-            runs = block.runs()[:rows] if self._may_have(block) else []
+            runs = block.runs()[:rows] if self._may_match(block) else []
         except RecordError:
             self.unreadable += 1
             return
@@ -59,29 +56,29 @@ class HistorySearch:
         at = len(runs)
         while at and not self.is_full:
             at -= 1
-            if self._is_chosen(runs[at]):
+            if self._matches(runs[at]):
                 self.found.append(_view(runs[at], block.node))
         self.cursor = f"{record.offset}:{at}"
-        if not at and self._is_of_then(block) and chosen.state in ("", *SAMPLED) and not chosen.error:
+        if not at and self._matches_node_and_time(block) and chosen.state in ("", *SAMPLED) and not chosen.error:
             self.left_out += block.left_out
 
-    def _may_have(self, block: HistoryBlock) -> bool:
+    def _may_match(self, block: HistoryBlock) -> bool:
         """Return whether the block can contain a match, judging by its index."""
         chosen = self.chosen
         return (
-            self._is_of_then(block)
+            self._matches_node_and_time(block)
             and (not chosen.keys or any(block.key_min <= key <= block.key_max for key in chosen.keys))
             and (not chosen.handler or chosen.handler in block.handlers)
             and (not chosen.state or chosen.state in block.states)
         )
 
-    def _is_of_then(self, block: HistoryBlock) -> bool:
+    def _matches_node_and_time(self, block: HistoryBlock) -> bool:
         """Return whether the block matches the requested node and time range."""
         chosen = self.chosen
         is_before_end = not chosen.until_ms or block.first_ms < chosen.until_ms
         return chosen.node in ("", block.node) and block.last_ms >= chosen.since_ms and is_before_end
 
-    def _is_chosen(self, run: EndedRun) -> bool:
+    def _matches(self, run: EndedRun) -> bool:
         chosen = self.chosen
         return (
             (not chosen.keys or run.key in chosen.keys)

@@ -129,7 +129,7 @@ class ResultIndex:
     def read(self, partition: int, offset: int, at_ms: int, key: int, value: bytes, now_ms: int) -> None:
         """Index a result record. The records of a partition must be passed in order."""
         if self.has_expired(at_ms, now_ms):
-            self._let_go(BitMap64([key]))
+            self._mark_gone(BitMap64([key]))
             return
         self._values.put(key, (at_ms, value))
         chunk = self._open.get(partition)
@@ -153,9 +153,9 @@ class ResultIndex:
         self.floor = max(self.floor, floor)
 
     def find(self, key: int, now_ms: int) -> Found:
-        held = self._values.get(key)
-        if held is not None:
-            at_ms, value = held
+        cached = self._values.get(key)
+        if cached is not None:
+            at_ms, value = cached
             return Found(is_gone=True) if self.has_expired(at_ms, now_ms) else Found(value)
         spans = tuple(self._spans(key))
         return Found(spans=spans, is_gone=not spans and (key in self._gone or key < self._unread_below))
@@ -187,8 +187,8 @@ class ResultIndex:
     def _drop_chunk(self) -> None:
         chunk = self._chunks.popleft()
         self._records -= len(chunk.keys)
-        self._let_go(chunk.keys)
+        self._mark_gone(chunk.keys)
 
-    def _let_go(self, keys: BitMap64) -> None:
+    def _mark_gone(self, keys: BitMap64) -> None:
         self._gone |= keys
         self.floor = max(self.floor, keys.max() + 1)

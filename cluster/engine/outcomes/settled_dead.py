@@ -1,4 +1,4 @@
-"""Tracks which dead-letter records an operator has settled, from the records of the dead-letter topic (pure).
+"""Tracks which dead-letter records are *settled*, which means that an operator has retried or discarded them (pure).
 
 Keys are kept in bitmaps, so a million settled tasks cost little memory. Only the topic records how each was settled.
 """

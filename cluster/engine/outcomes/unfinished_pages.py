@@ -97,12 +97,12 @@ class FirstTasks:
         """Add tasks. `stop` is the first position that their source left out, if any."""
         self.stop = min(filter(None, (self.stop, stop)), default=None)
         found = self._views | {(one.due_ms, one.key): one for one in views if (one.due_ms, one.key) > self._after}
-        self._views, room = {}, self._bytes_max
+        self._views, bytes_left = {}, self._bytes_max
         for position in sorted(found):
             if self.stop is not None and position >= self.stop:
                 return
-            room -= size_of(found[position])
-            if len(self._views) == self._limit or (self._views and room < 0):
+            bytes_left -= size_of(found[position])
+            if len(self._views) == self._limit or (self._views and bytes_left < 0):
                 self.stop = position
                 return
             self._views[position] = found[position]
@@ -133,10 +133,10 @@ def merged_page(query: Query, partitions: Mapping[str, PartitionRows], *, is_com
     offsets = parse_offsets(query.cursor) | {name: each.stop for name, each in partitions.items()}
     streams = [[(name, *row) for row in each.rows] for name, each in partitions.items()]
     views: dict[int, UnfinishedView] = {}  # by key, because a task that is being copied has two records
-    room, is_full = PAGE_BYTES_MAX, False
+    bytes_left, is_full = PAGE_BYTES_MAX, False
     for name, offset, view in heapq.merge(*streams, key=lambda row: (row[2].submitted_ms, row[2].key)):
-        room -= size_of(view)
-        is_full = is_full or len(views) == query.limit or (bool(views) and room < 0)
+        bytes_left -= size_of(view)
+        is_full = is_full or len(views) == query.limit or (bool(views) and bytes_left < 0)
         if is_full:
             offsets[name] = min(offsets[name], offset)
         else:

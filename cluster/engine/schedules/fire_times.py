@@ -26,7 +26,7 @@ ALIASES = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-FIRST_LOOK_MS = 60_000  # the first search window of `newest`; cron fires at most once per minute
+FIRST_WINDOW_MS = 60_000  # the first search window of `newest`; cron fires at most once per minute
 
 
 class ScheduleError(Exception):
@@ -72,13 +72,13 @@ class FireTimes:
 
         The cost depends on `count`, not on the length of the range.
         """
-        look_ms = max(FIRST_LOOK_MS, count * self._every_ms)
+        window_ms = max(FIRST_WINDOW_MS, count * self._every_ms)
         while True:
-            start_ms = max(after_ms, until_ms - look_ms)
+            start_ms = max(after_ms, until_ms - window_ms)
             found = list(takewhile(lambda time_ms: time_ms <= until_ms, self.after(start_ms)))
             if len(found) >= count or start_ms == after_ms:
                 return found[-count:] if count else []
-            look_ms *= 2
+            window_ms *= 2
 
     def moment(self, time_ms: int) -> datetime:
         """Return the time as a datetime in the schedule's time zone."""

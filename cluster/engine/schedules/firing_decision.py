@@ -30,8 +30,14 @@ class Decision:
 
 def fire_times_of(state: ScheduleState) -> FireTimes:
     """Return a schedule's fire times. Raises `ScheduleError` if this node cannot compute them; another node might."""
-    told = state.schedule
-    return FireTimes(cron=told.cron, every_ms=told.every_ms, at_ms=told.at_ms, zone=told.zone, added_ms=state.added_ms)
+    schedule = state.schedule
+    return FireTimes(
+        cron=schedule.cron,
+        every_ms=schedule.every_ms,
+        at_ms=schedule.at_ms,
+        zone=schedule.zone,
+        added_ms=state.added_ms,
+    )
 
 
 def jitter_ms(schedule: Schedule, time_ms: int) -> int:
@@ -56,17 +62,17 @@ def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Cal
         return None
     is_missed = now_ms - first - jitter_ms(schedule, first) > LATE_MS
     is_busy = schedule.overlap == Overlap.SKIP and is_running(state, is_executed)
-    room = OPEN_MAX - len(state.open)
+    capacity = OPEN_MAX - len(state.open)
     if is_missed and schedule.misfire != Misfire.ALL:
         count, why = 1, "misfire"
     elif schedule.overlap == Overlap.SKIP:
         count, why = 1, "overlap"  # several firings would run concurrently
     else:
-        count, why = max(1, room), "full"
+        count, why = max(1, capacity), "full"
     due = _newest_due(state, times, now_ms, count)
     through_ms = due[-1]
     is_too_late = now_ms - through_ms - jitter_ms(schedule, through_ms) > LATE_MS
-    if is_busy or room < 1 or (schedule.misfire == Misfire.SKIP and is_too_late):
+    if is_busy or capacity < 1 or (schedule.misfire == Misfire.SKIP and is_too_late):
         due, why = [], "overlap" if is_busy else why
     before_ms = due[0] if due else through_ms + 1
     skipped = Skipped(first, before_ms, why) if first < before_ms else None
@@ -87,7 +93,7 @@ def _newest_due(state: ScheduleState, times: FireTimes, now_ms: int, count: int)
 
     With jitter, a later fire time can be due before an earlier one. It then waits for the earlier one.
     """
-    surely_ms = max(state.decided_ms, now_ms - state.schedule.jitter_ms)
-    surely = times.newest(state.decided_ms, surely_ms, count) if surely_ms > state.decided_ms else []
-    more = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(surely_ms))
-    return [*surely, *more][-count:]
+    certain_ms = max(state.decided_ms, now_ms - state.schedule.jitter_ms)
+    certain = times.newest(state.decided_ms, certain_ms, count) if certain_ms > state.decided_ms else []
+    more = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(certain_ms))
+    return [*certain, *more][-count:]

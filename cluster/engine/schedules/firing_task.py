@@ -11,19 +11,19 @@ from quorate.executor.encoding.payload import CallShape, call_shape, with_keywor
 
 def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:
     """Return the task to store for a firing. Raises `PayloadError` if the schedule's arguments are malformed."""
-    told = state.schedule
-    arguments = told.arguments
-    if told.time_argument:
-        arguments = with_keyword(arguments, told.time_argument, fire_times_of(state).moment(firing.time_ms))
-    left_ms = firing.time_ms + jitter_ms(told, firing.time_ms) + told.expires_ms - now_ms
+    schedule = state.schedule
+    arguments = schedule.arguments
+    if schedule.time_argument:
+        arguments = with_keyword(arguments, schedule.time_argument, fire_times_of(state).moment(firing.time_ms))
+    left_ms = firing.time_ms + jitter_ms(schedule, firing.time_ms) + schedule.expires_ms - now_ms
     return NewTask(
-        handler=told.handler,
+        handler=schedule.handler,
         arguments=arguments,
         key=firing.key,
-        priority=told.priority,
-        kind=told.kind,
-        guarantee=told.guarantee,
-        expires_s=max(1, left_ms) / 1000 if told.expires_ms else 0.0,
+        priority=schedule.priority,
+        kind=schedule.kind,
+        guarantee=schedule.guarantee,
+        expires_s=max(1, left_ms) / 1000 if schedule.expires_ms else 0.0,
     )
 
 

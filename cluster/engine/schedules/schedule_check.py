@@ -28,8 +28,8 @@ def checked(schedule: Schedule) -> Schedule:
     )
     if not 0 < len(name) <= NAME_CHARACTERS_MAX or not name.isprintable():
         raise Refused(f"a schedule's name must have 1 to {NAME_CHARACTERS_MAX} printable characters")
-    given = [schedule.cron != "", schedule.every_ms != 0, schedule.at_ms != 0]
-    if sum(given) != 1:
+    are_set = [schedule.cron != "", schedule.every_ms != 0, schedule.at_ms != 0]
+    if sum(are_set) != 1:
         raise Refused(f"schedule {name!r}: give exactly one of cron, every and at")
     if schedule.every_ms and not EVERY_MS[0] <= schedule.every_ms <= EVERY_MS[1]:
         raise Refused(f"schedule {name!r}: every must be 1 s to 366 days, not {schedule.every_ms / 1000:g} s")

@@ -24,9 +24,10 @@ def page_of(states: Mapping[str, ScheduleState], names: Sequence[str], *, after:
     """
     found = sorted(name for name in (names or states) if name in states and name > after)
     shown = found[:PAGE_SCHEDULES]
-    each = min(coming, COMING_MAX, max(1, COMING_ALL_MAX // max(1, len(shown))))
+    per_schedule = min(coming, COMING_MAX, max(1, COMING_ALL_MAX // max(1, len(shown))))
     return SchedulesPage(
-        schedules=tuple(_view(states[name], each) for name in shown), next=shown[-1] if len(found) > len(shown) else ""
+        schedules=tuple(_view(states[name], per_schedule) for name in shown),
+        next=shown[-1] if len(found) > len(shown) else "",
     )
 
 
@@ -36,8 +37,8 @@ def _view(state: ScheduleState, coming: int) -> ScheduleView:
     error = ""
     try:
         if not state.is_paused:
-            known = fire_times_of(state)
-            times = tuple(map(known.text, islice(known.after(state.decided_ms), coming)))
+            fire_times = fire_times_of(state)
+            times = tuple(map(fire_times.text, islice(fire_times.after(state.decided_ms), coming)))
     except ScheduleError as failure:
         error = str(failure)
     return ScheduleView(

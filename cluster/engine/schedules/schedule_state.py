@@ -12,8 +12,8 @@ from quorate.cluster.values.schedule import Schedule
 OPEN_MAX = 1000  # firings per schedule that are not stored yet; bounds the catch-up after a long outage
 TEXT_CHARACTERS_MAX = 300  # for any string without a limit of its own
 
-_KINDS = {"str": str, "int": int, "bytes": bytes}
-_CONTENT = {field.name: _KINDS[str(field.type)] for field in fields(Schedule)}
+_TYPES = {"str": str, "int": int, "bytes": bytes}
+_FIELD_TYPES = {field.name: _TYPES[str(field.type)] for field in fields(Schedule)}
 _DEFAULTS = [field.default for field in fields(Schedule)]
 FIELDS_FIRST = 14  # older nodes and commands know only these fields, so trailing defaults beyond them are omitted
 
@@ -86,11 +86,11 @@ def read_schedule(content: list[Any]) -> Schedule:
     Only types and sizes are checked, because all replicas must agree. The full validation, which can change with a
     library version, is done before the command is proposed.
     """
-    if len(content) < FIELDS_FIRST or len(content) > len(_CONTENT):
+    if len(content) < FIELDS_FIRST or len(content) > len(_FIELD_TYPES):
         raise ValueError("malformed schedule, or one that a newer node wrote")
-    if any(type(value) is not kind for value, kind in zip(content, _CONTENT.values(), strict=False)):
+    if any(type(value) is not kind for value, kind in zip(content, _FIELD_TYPES.values(), strict=False)):
         raise ValueError("malformed schedule")
-    schedule = Schedule(**dict(zip(_CONTENT, content, strict=False)))
+    schedule = Schedule(**dict(zip(_FIELD_TYPES, content, strict=False)))
     if not 0 < len(schedule.name) <= NAME_CHARACTERS_MAX or len(schedule.arguments) > ARGUMENTS_BYTES_MAX:
         raise ValueError("the name of a schedule is empty or too long, or its arguments are too large")
     for value in content:

@@ -2,7 +2,7 @@
 
 The first run of an at-least-once task starts without a claim, so a mark alone could report a running task as cancelled.
 A key therefore first becomes *unwanted*. A node that has applied this change starts no unwanted task, and withdraws or
-interrupts those in flight. It then acknowledges the change (`acknowledge`) and reports which of the tasks had started. Once
+interrupts those in flight. It then acknowledges the change and reports which of the tasks had started. Once
 every open session has acknowledged, the key can safely be marked as cancelled (`engine/cancels/`).
 
 A key stays unwanted until it is executed, with any outcome, and all open sessions have acknowledged it. A node that
@@ -69,7 +69,7 @@ class CancelsTable:
             case [int(), "unwanted", list(keys), bool(is_forced)] if _are_keys(keys):
                 self.state = _with_unwanted(self.state, keys, is_forced, context)
             case [int(), "looked", int(session), int(number), list(started)] if _are_keys(started):
-                self.state = _with_looked(self.state, session, number, started, context)
+                self.state = _with_acknowledgment(self.state, session, number, started, context)
             case _:
                 raise CommandRefused("malformed cancellation")
         self.on_change()
@@ -78,13 +78,13 @@ class CancelsTable:
     def freeze(self) -> Iterator[bytes]:
         state = self.state
         maps = (state.unwanted, state.acknowledged, state.started)
-        return (bytes(msgpack.packb([one.number, *map(dict, maps)])) for one in (state,))
+        return (bytes(msgpack.packb([frozen.number, *map(dict, maps)])) for frozen in (state,))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         self.state = CancelsState()
         if pieces:
-            number, wishes, *maps = msgpack.unpackb(pieces[0], strict_map_key=False)
-            unwanted = MappingProxyType({key: CancelRequest(*wish) for key, wish in wishes.items()})
+            number, requests, *maps = msgpack.unpackb(pieces[0], strict_map_key=False)
+            unwanted = MappingProxyType({key: CancelRequest(*request) for key, request in requests.items()})
             acknowledged, started = map(MappingProxyType, maps)
             self.state = CancelsState(number=number, unwanted=unwanted, acknowledged=acknowledged, started=started)
         self.on_change()
@@ -101,47 +101,49 @@ def acknowledge(session: int, number: int, started: Collection[int]) -> list[Any
 
 
 def _with_unwanted(state: CancelsState, keys: list[int], is_forced: bool, context: Context) -> CancelsState:
-    left = _left(state.unwanted, state.acknowledged, context)
+    pending = _still_pending(state.unwanted, state.acknowledged, context)
     executed = context.executed.among(keys)
-    wish = CancelRequest(state.number + 1, is_forced)
+    request = CancelRequest(state.number + 1, is_forced)
     fresh = {
-        key: wish
+        key: request
         for key in keys
         if key < context.blocks.next_key
         and key not in executed
-        and (key not in left or (is_forced and not left[key].is_forced))
+        and (key not in pending or (is_forced and not pending[key].is_forced))
     }
-    if len(left) + len(fresh) > UNWANTED_MAX:
+    if len(pending) + len(fresh) > UNWANTED_MAX:
         raise CommandRefused(
-            f"{len(left)} tasks are being cancelled already, {UNWANTED_MAX} at a time at most: try again later"
+            f"{len(pending)} tasks are being cancelled already, {UNWANTED_MAX} at a time at most: try again later"
         )
-    number = wish.number if fresh else state.number
-    return replace(state, number=number, unwanted=MappingProxyType({**left, **fresh}))
+    number = request.number if fresh else state.number
+    return replace(state, number=number, unwanted=MappingProxyType({**pending, **fresh}))
 
 
-def _with_looked(state: CancelsState, session: int, number: int, started: list[int], context: Context) -> CancelsState:
-    acknowledged = {one: up_to for one, up_to in state.acknowledged.items() if context.sessions.open(one)}
+def _with_acknowledgment(
+    state: CancelsState, session: int, number: int, started: list[int], context: Context
+) -> CancelsState:
+    acknowledged = {other: up_to for other, up_to in state.acknowledged.items() if context.sessions.open(other)}
     if context.sessions.open(session):
         acknowledged[session] = max(number, acknowledged.get(session, 0))
     known = {**state.started, **dict.fromkeys(started, session)}
     newest = dict(islice(known.items(), max(0, len(known) - STARTED_KEYS_MAX), None))
     return replace(
         state,
-        unwanted=MappingProxyType(_left(state.unwanted, acknowledged, context)),
+        unwanted=MappingProxyType(_still_pending(state.unwanted, acknowledged, context)),
         acknowledged=MappingProxyType(acknowledged),
         started=MappingProxyType(newest),
     )
 
 
-def _left(
+def _still_pending(
     unwanted: Mapping[int, CancelRequest], acknowledged: Mapping[int, int], context: Context
 ) -> dict[int, CancelRequest]:
     """Return the cancellations whose keys are not executed, or that some open session has not acknowledged."""
     executed = context.executed.among(list(unwanted)) if unwanted else ()
     if not executed:
         return dict(unwanted)
-    up_to = min((acknowledged.get(one, 0) for one, session in context.sessions.items() if session.open), default=0)
-    return {key: wish for key, wish in unwanted.items() if key not in executed or wish.number > up_to}
+    up_to = min((acknowledged.get(other, 0) for other, session in context.sessions.items() if session.open), default=0)
+    return {key: request for key, request in unwanted.items() if key not in executed or request.number > up_to}
 
 
 def _are_keys(keys: list[Any]) -> bool:

@@ -1,4 +1,7 @@
-"""A list of task keys that is packed into bytes, so that searching and copying it costs no Python objects (pure)."""
+"""The list in which the order table (`task_order.py`) stores the task keys of one order key (pure).
+
+It is packed into bytes, so that searching and copying it creates no Python objects.
+"""
 
 from __future__ import annotations
 

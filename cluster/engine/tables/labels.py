@@ -1,8 +1,8 @@
-"""The replicated table of each node's labels, so that all nodes route alike and a new node starts with known costs.
+"""The replicated table of each node's labels: the measured cost of each handler, and the lane that follows from it.
 
-Each node reports its own rows. The *routing label* of a handler and kind has the lane with the most samples over all
-nodes; a tie goes to the long lane. The rows of a node that has left the cluster are removed, or they would count
-forever.
+With it, all nodes route alike and a new node starts with known costs. Each node reports its own rows. The *routing
+label* of a handler and kind has the lane with the most samples over all nodes; a tie goes to the long lane. The rows of
+a node that has left the cluster are removed, or they would count forever.
 
 The rows are an immutable mapping in order of their last update, so any thread may read them and a snapshot needs no
 copy. When the table is full, the handler with the most rows loses its oldest. A caller that uses unlimited kinds
@@ -59,10 +59,10 @@ class LabelsTable:
     def apply(self, command: list[Any], context: Context) -> Any:
         """Apply a command and return the number of rows."""
         match command:
-            case [int(), "learn", str(node), list(told)] if (
-                0 < len(node) <= NODE_CHARACTERS_MAX and 0 < len(told) <= ROWS_A_COMMAND_MAX
+            case [int(), "learn", str(node), list(new_rows)] if (
+                0 < len(node) <= NODE_CHARACTERS_MAX and 0 < len(new_rows) <= ROWS_A_COMMAND_MAX
             ):
-                rows = self._learnt(node, [_label(row) for row in told])
+                rows = self._with_labels(node, [_label(row) for row in new_rows])
             case [int(), "forget", list(nodes)] if all(isinstance(node, str) for node in nodes):
                 gone = frozenset(nodes)
                 rows = {key: label for key, label in self.rows.items() if key.node not in gone}
@@ -87,7 +87,7 @@ class LabelsTable:
                 rows[LabelKey(label.handler, label.kind, str(node))] = label
         self._replace(rows)
 
-    def _learnt(self, node: str, labels: Sequence[Label]) -> dict[LabelKey, Label]:
+    def _with_labels(self, node: str, labels: Sequence[Label]) -> dict[LabelKey, Label]:
         rows = dict(self.rows)
         for label in labels:
             key = LabelKey(label.handler, label.kind, node)
@@ -144,14 +144,14 @@ def _routing_label(labels: Sequence[Label]) -> Label:
         kind=first.kind,
         lane=lane,
         why=first.why,
-        mean_s=_weighed([label.mean_s for label in chosen], weights),
+        mean_s=_weighted_mean([label.mean_s for label in chosen], weights),
         p95_s=max(label.p95_s for label in chosen),
-        cpu_s=_weighed([label.cpu_s for label in chosen], weights),
+        cpu_s=_weighted_mean([label.cpu_s for label in chosen], weights),
         samples=sum(label.samples for label in chosen),
     )
 
 
-def _weighed(values: Sequence[float], weights: Sequence[int]) -> float:
+def _weighted_mean(values: Sequence[float], weights: Sequence[int]) -> float:
     return sum(value * weight for value, weight in zip(values, weights, strict=True)) / sum(weights)
 
 

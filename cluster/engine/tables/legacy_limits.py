@@ -1,8 +1,8 @@
 """The limits command and snapshot rows of versions 0.1 and 0.2, which encode a typed subject in a string.
 
-Those versions know only handlers, lanes and sources. They store a cluster-wide limit as the limit of a handler with a suffix
-in its name, and a rename or a drain as the pause of a source. Old log entries must replay to the same hash, so the bounds
-here and the text of each refusal in `read_command` must never change.
+Those versions know only handlers, lanes and sources. They store a cluster-wide limit as the limit of a handler with a
+suffix in its name, and a rename or a drain as the pause of a source. Old log entries must replay to the same hash, so
+the bounds here and the text of each refusal in `read_command` must never change.
 """
 
 from __future__ import annotations
@@ -65,8 +65,8 @@ def row(change: Change) -> list[Any]:
 
 
 def read_row(fields: list[Any]) -> Change:
-    number, at_ms, who, word, subject, value = fields
-    verb, new_name = Verb(word), ""
+    number, at_ms, who, verb_text, subject, value = fields
+    verb, new_name = Verb(verb_text), ""
     if subject.startswith(_PURGE):
         verb, subject = Verb.FORGET_PURGE, subject.removeprefix(_PURGE)
     kind, _, name = subject.partition(":")

@@ -1,7 +1,7 @@
 """The replicated table of what operators changed: limits, pauses, purges, drained nodes and renamed handlers.
 
-A purge drops what was submitted up to the proposer's wall clock, as recorded in the log entry, so all nodes agree on it. A
-proposer with a wrong clock purges too little or too much. The state is immutable, so any thread may read it.
+A purge drops what was submitted up to the proposer's wall clock, as recorded in the log entry, so all nodes agree on
+it. A proposer with a wrong clock purges too little or too much. The state is immutable, so any thread may read it.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class LimitsState:
 
     def in_force(self, change: Change) -> Change | None:
         """Return the earlier change that this one would replace or remove."""
-        section, key = _place(change)
+        section, key = _section_and_key(change)
         found: Change | None = getattr(self, section).get(key)
         return found
 
@@ -96,9 +96,8 @@ class LimitsTable:
     """`state` may be read by any thread. `on_change` is called on the ledger's thread and must not block."""
 
     name = "limits"
-    version = (
-        1  # typed rows are marked in the piece, and occur only in snapshots that 0.2 refuses for the cluster version
-    )
+    # Typed rows need no new version. They are flagged, and 0.2 refuses their snapshots because of the cluster version.
+    version = 1
     opcodes = (legacy_limits.OPCODE, OPCODE)
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
@@ -129,7 +128,7 @@ class LimitsTable:
 
 def changed(state: LimitsState, change: Change) -> LimitsState:
     """Return the state after a valid change, or `state` itself if it has no effect. Raises `CommandRefused` when full."""
-    section, key = _place(change)
+    section, key = _section_and_key(change)
     before, entries = state.in_force(change), dict(getattr(state, section))
     change = replace(change, number=state.number + 1)
     if change.verb in REMOVING:
@@ -152,7 +151,7 @@ def changed(state: LimitsState, change: Change) -> LimitsState:
     return replace(state, number=change.number, history=(*state.history, change)[-HISTORY_MAX:], **sections)
 
 
-def _place(change: Change) -> tuple[str, object]:
+def _section_and_key(change: Change) -> tuple[str, object]:
     """Return the field of `LimitsState` that a change affects, and its key there."""
     subject = change.subject
     match change.verb:
@@ -184,7 +183,7 @@ def _unpacked(piece: bytes) -> LimitsState:
     read_row = _read_row if typed else legacy_limits.read_row
     sections: dict[str, Any] = {}
     for change in map(read_row, (*numbers, *pauses, *purged)):
-        section, key = _place(change)
+        section, key = _section_and_key(change)
         sections.setdefault(section, {})[key] = change
     return LimitsState(number=number, history=tuple(map(read_row, history)), is_typed=bool(typed), **sections)
 

@@ -1,4 +1,7 @@
-"""Decides when the leader skips abandoned submits in the order table, and removes finished orders from it (pure)."""
+"""The leader's cleanup of the order table in `task_order.py` (pure).
+
+It proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from quorate.cluster.engine.tables.key_list import AreExecuted, KeyList
 from quorate.cluster.engine.tables.task_order import PAIRS_MAX, OrderTable, remove, skip
 
 SKIP_AFTER_S = 30.0  # every repeated submit starts this time again
-LOOKS_PER_PASS = 60  # over a large table
+POLLS_PER_PASS = 60  # over a large table
 
 
 class OrderUpkeep:
@@ -19,7 +22,7 @@ class OrderUpkeep:
 
     def __init__(self, table: OrderTable, are_executed: AreExecuted) -> None:
         self._table, self._are_executed = table, are_executed
-        self._changes: deque[tuple[float, int]] = deque()  # the table's number of changes at recent looks
+        self._changes: deque[tuple[float, int]] = deque()  # the table's number of changes at recent polls
         self._unseen: Iterator[tuple[int, KeyList]] = iter(())
 
     def poll(self, now: float) -> list[list[Any]]:
@@ -30,7 +33,7 @@ class OrderUpkeep:
             overdue = self._changes.popleft()[1]
         if 0 < table.oldest_unconfirmed <= overdue:
             commands.append(skip(overdue))
-        count = max(PAIRS_MAX, len(table) // LOOKS_PER_PASS)
+        count = max(PAIRS_MAX, len(table) // POLLS_PER_PASS)
         firsts = [(order, abs(listed[0])) for order, listed in islice(self._unseen, count)]
         if len(firsts) < count:
             self._unseen = table.items()

@@ -31,11 +31,11 @@ def new_name(renames: Mapping[str, Rename], old: str, is_known: Callable[[str], 
     """Follow the renames of `old` to the first handler that some node has. Return None if `old` exists or none does."""
     if old not in renames or is_known(old):
         return None
-    name, at_ms, passed = old, 0, set[str]()
-    while name in renames and name not in passed:
-        passed.add(name)
-        _, name, who, made_ms = renames[name]
-        at_ms = max(at_ms, made_ms)
+    name, at_ms, visited = old, 0, set[str]()
+    while name in renames and name not in visited:
+        visited.add(name)
+        _, name, who, renamed_ms = renames[name]
+        at_ms = max(at_ms, renamed_ms)
         if is_known(name):
             return Rename(old, name, who, at_ms)
     return None
@@ -52,9 +52,9 @@ def refuse_rename(renames: Mapping[str, Rename], old: str, new: str, known: Coll
         return f"{old!r} is already renamed to {before.new!r}: undo that first with `quorate handlers unrename {old}`"
     if new not in known:
         return no_handler(new, known)
-    name, passed = new, set[str]()
-    while name in renames and name not in passed:
-        passed.add(name)
+    name, visited = new, set[str]()
+    while name in renames and name not in visited:
+        visited.add(name)
         name = renames[name].new
         if name == old:
             return f"{new!r} is itself renamed to {old!r}: undo that first with `quorate handlers unrename {new}`"

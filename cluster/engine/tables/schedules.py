@@ -63,21 +63,21 @@ class SchedulesTable:
             case [int(), "add", list(content), str(who), bool(is_replacing)]:
                 return self._add(_content(content), _text(who), is_replacing, context.time_ms)
             case [int(), "remove", str(name)]:
-                self._found(name)
+                self._existing(name)
                 del self._states[name]
                 self._on_change()
                 return True
             case [int(), "pause" | "resume" as verb, str(name), str(who)]:
-                return self._pause(self._found(name), verb == "pause", _text(who), context.time_ms)
+                return self._pause(self._existing(name), verb == "pause", _text(who), context.time_ms)
             case [int(), "run", str(name), int(key)]:
-                return self._run(self._found(name), key, context)
+                return self._run(self._existing(name), key, context)
             case [int(), "fire", str(name), int(number), int(after_ms), int(through_ms), skipped, list(flat)]:
-                found = self._found(name)
+                found = self._existing(name)
                 if (found.number, found.decided_ms) != (number, after_ms):
                     raise CommandRefused(f"schedule {name!r} was changed, or decided by another node")
                 return self._fire(found, through_ms, _skipped(skipped), _firings(flat), context)
             case [int(), "confirm", str(name), list(keys)]:
-                return self._confirm(self._found(name), keys)
+                return self._confirm(self._existing(name), keys)
             case _:
                 raise CommandRefused("malformed command for schedules")
 
@@ -91,7 +91,7 @@ class SchedulesTable:
                 f"there is a schedule {schedule.name!r} with other content: replace it, or take another name"
             )
         if before is None:
-            self._make_room()
+            self._evict_if_full()
         self._number += 1
         first_ms = 0 if schedule.at_ms else now_ms  # a one-time schedule is due even if its time has passed
         fresh = ScheduleState(
@@ -113,19 +113,19 @@ class SchedulesTable:
         self._put(fresh)
         return True
 
-    def _make_room(self) -> None:
+    def _evict_if_full(self) -> None:
         if len(self._states) < self._schedules_max:
             return
-        over = next((name for name, state in self._states.items() if state.is_over), None)
-        if over is None:
+        finished = next((name for name, state in self._states.items() if state.is_over), None)
+        if finished is None:
             raise CommandRefused(f"there are {self._schedules_max} schedules already: remove one first")
-        del self._states[over]
+        del self._states[finished]
 
     def _pause(self, state: ScheduleState, is_paused: bool, who: str, now_ms: int) -> bool:
         if state.is_paused == is_paused:
             return False
-        goes_on_ms = state.decided_ms if is_paused or state.schedule.at_ms else max(now_ms, state.decided_ms)
-        self._put(replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_ms=goes_on_ms))
+        decided_ms = state.decided_ms if is_paused or state.schedule.at_ms else max(now_ms, state.decided_ms)
+        self._put(replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_ms=decided_ms))
         return True
 
     def _run(self, state: ScheduleState, key: int, context: Context) -> int:
@@ -135,7 +135,7 @@ class SchedulesTable:
         _check_keys([key], context)
         if state.schedule.overlap == Overlap.SKIP and is_running(state, context.executed.__contains__):
             raise CommandRefused(f"the last run of schedule {state.schedule.name!r} is not over")
-        self._check_room(state, 1)
+        self._check_open_limit(state, 1)
         firing = Firing(context.time_ms, key)
         self._put(replace(state, open=(*state.open, firing), fired=state.fired + 1))
         return key
@@ -154,7 +154,7 @@ class SchedulesTable:
         ):
             raise CommandRefused("fire times do not rise")
         _check_keys([one.key for one in firings], context)
-        self._check_room(state, len(firings))
+        self._check_open_limit(state, len(firings))
         self._put(
             replace(
                 state,
@@ -170,21 +170,21 @@ class SchedulesTable:
         """Record that Kafka has these firings. Return False if none of them was open."""
         if any(type(key) is not int for key in keys):
             raise CommandRefused("malformed keys of firings")
-        told = set(keys)
-        stored = [one for one in state.open if one.key in told]
+        confirmed = set(keys)
+        stored = [one for one in state.open if one.key in confirmed]
         if not stored:
             return False
-        still_open = tuple(one for one in state.open if one.key not in told)
+        still_open = tuple(one for one in state.open if one.key not in confirmed)
         self._put(replace(state, open=still_open, last=stored[-1]))
         return True
 
-    def _check_room(self, state: ScheduleState, count: int) -> None:
+    def _check_open_limit(self, state: ScheduleState, count: int) -> None:
         if len(state.open) + count > OPEN_MAX:
             raise CommandRefused(
                 f"{len(state.open)} firings of schedule {state.schedule.name!r} wait already, {OPEN_MAX} may"
             )
 
-    def _found(self, name: str) -> ScheduleState:
+    def _existing(self, name: str) -> ScheduleState:
         found = self._states.get(name)
         if found is None:
             raise CommandRefused(f"there is no schedule {name[:NAME_CHARACTERS_MAX]!r}")
@@ -242,8 +242,8 @@ def change(verb: str, name: str, key: int, who: str) -> list[Any]:
 def fire(state: ScheduleState, through_ms: int, firings: Sequence[Firing], skipped: Skipped | None) -> list[Any]:
     """Return the command that decides all fire times up to `through_ms`: `firings` fire, and the rest are skipped."""
     flat = [number for one in firings for number in one]
-    told = None if skipped is None else list(skipped)
-    return [OPCODE, "fire", state.schedule.name, state.number, state.decided_ms, through_ms, told, flat]
+    skipped_row = None if skipped is None else list(skipped)
+    return [OPCODE, "fire", state.schedule.name, state.number, state.decided_ms, through_ms, skipped_row, flat]
 
 
 def overtake(state: ScheduleState) -> list[Any]:
@@ -278,8 +278,8 @@ def _text(who: str) -> str:
     return who
 
 
-def _skipped(told: Any) -> Skipped | None:
-    match told:
+def _skipped(skipped_row: Any) -> Skipped | None:
+    match skipped_row:
         case None:
             return None
         case [int(from_ms), int(before_ms), str(why)] if 0 <= from_ms < before_ms <= TIME_MS_MAX + 1:

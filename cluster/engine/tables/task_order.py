@@ -136,12 +136,12 @@ class OrderTable:
     def _append(self, order: int, listed: KeyList, keys: dict[int, bool]) -> list[int]:
         known = {key for key in keys if -key in listed}
         new = [key for key, is_executed in keys.items() if not (is_executed or key in known or key in listed)]
-        room = max(0, min(TASKS_PER_ORDER_MAX - len(listed), TASKS_MAX - self.tasks))
-        listed.extend(-key for key in new[:room])
-        for key in (*sorted(known), *new[:room]):
-            self._settle(order, [key])
+        capacity = max(0, min(TASKS_PER_ORDER_MAX - len(listed), TASKS_MAX - self.tasks))
+        listed.extend(-key for key in new[:capacity])
+        for key in (*sorted(known), *new[:capacity]):
+            self._forget_unconfirmed(order, [key])
             self._unconfirmed[order, key] = self.number + 1
-        return new[room:]
+        return new[capacity:]
 
     def _confirm(self, order: int, listed: KeyList, keys: dict[int, bool]) -> None:
         for key, is_executed in keys.items():
@@ -149,16 +149,16 @@ class OrderTable:
                 listed[index] = key
             elif not (is_executed or key in listed):
                 listed.extend([key])
-        self._settle(order, keys)
+        self._forget_unconfirmed(order, keys)
 
     def _remove(self, pairs: Sequence[Pair], context: Context) -> None:
         for order, listed, keys in self._editing(pairs, context):
             for key in (*keys, *(-key for key in keys)):
                 if (index := listed.find(key)) is not None:
                     listed.delete(index, index + 1)
-            self._settle(order, keys)
+            self._forget_unconfirmed(order, keys)
 
-    def _settle(self, order: int, keys: Iterable[int]) -> None:
+    def _forget_unconfirmed(self, order: int, keys: Iterable[int]) -> None:
         for key in keys:
             self._unconfirmed.pop((order, key), None)
 

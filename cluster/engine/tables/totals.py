@@ -1,4 +1,4 @@
-"""Cluster-wide limits of a handler: concurrent tasks in total, concurrent tasks per tenant, and starts per minute."""
+"""Reads the handlers' cluster-wide limits from the limits table, and applies a node's shares to its executor."""
 
 from __future__ import annotations
 

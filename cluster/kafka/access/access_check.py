@@ -26,8 +26,8 @@ ROUND_MAX_S = 8.0  # the timeout doubles up to this, or a slow answer would neve
 START_WITHIN_S = 60.0  # brokers and their DNS names may come up at the same time as the nodes
 FIRST_ROUND_S = 3.0
 RIGHTS_WITHIN_S = 3.0  # for a coordinator that is moving; an ACL that is missed here shows at the first commit
-AGAIN_S = 0.2
-SAY_AGAIN_S = 60.0
+RETRY_S = 0.2
+LOG_INTERVAL_S = 60.0
 EVENT = re.compile(
     r"(?:(?:\w+://)?(?P<broker>\S+?)/\w+: )?(?P<reason>.*?)(?: \(after \d+ms in state \w+\))?", re.DOTALL
 )
@@ -38,30 +38,30 @@ _log = logging.getLogger(__name__)
 class Refusals:
     """The `error_cb` of a client, called by the thread that polls it.
 
-    `say` receives the explanation of a refusal, at most once a minute.
+    `report` receives the explanation of a refusal, at most once a minute.
     """
 
-    def __init__(self, access: KafkaAccess, say: Callable[[str], None] | None = None) -> None:
-        self._access, self._say = access, say
-        self._say_at = 0.0
+    def __init__(self, access: KafkaAccess, report: Callable[[str], None] | None = None) -> None:
+        self._access, self._report = access, report
+        self._report_at = 0.0
         self.last: str | None = None
-        self._is_down = self._is_away = False
+        self._is_down = self._is_unreachable = False
 
     def __call__(self, error: KafkaError) -> None:
         sentence = refusal(self._access, error)
         if sentence is None:
             self._is_down |= error.code() == KafkaError._ALL_BROKERS_DOWN
-            self._is_away |= "Connect to" in error.str() or "resolve" in error.str()
+            self._is_unreachable |= "Connect to" in error.str() or "resolve" in error.str()
             return
         self.last = sentence
-        if self._say is not None and time.monotonic() >= self._say_at:
-            self._say_at = time.monotonic() + SAY_AGAIN_S
-            self._say(sentence)
+        if self._report is not None and time.monotonic() >= self._report_at:
+            self._report_at = time.monotonic() + LOG_INTERVAL_S
+            self._report(sentence)
 
     @property
     def hung_up(self) -> bool:
         """Whether the port accepts connections but closes them without answering."""
-        return self._is_down and not self._is_away
+        return self._is_down and not self._is_unreachable
 
 
 def log_refusal(sentence: str) -> None:
@@ -175,7 +175,7 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
     deadline = time.monotonic() + RIGHTS_WITHIN_S
     while True:
         found: dict[str, set[Any]] = {}
-        is_moving = False
+        is_stale = False
         for name, answer in ask().items():
             try:
                 allowed = answer.result(RIGHTS_WITHIN_S).authorized_operations
@@ -183,10 +183,10 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
                 code = error.args[0].code() if isinstance(error, KafkaException) else None
                 if code in (KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
                     found[name] = set()
-                is_moving = is_moving or code in STALE_METADATA
+                is_stale = is_stale or code in STALE_METADATA
             else:
                 if allowed:  # old brokers report none
                     found[name] = set(allowed)
-        if not is_moving or time.monotonic() >= deadline:
+        if not is_stale or time.monotonic() >= deadline:
             return found
-        time.sleep(AGAIN_S)
+        time.sleep(RETRY_S)

@@ -27,26 +27,26 @@ class FlushBarrier:
     def __init__(self, start: Callable[[], Future[None]] | None) -> None:
         self._start = start
         self._changed = threading.Condition()
-        self._begun = self._over = 0
-        self._is_under_way = False
+        self._started = self._succeeded = 0
+        self._is_running = False
 
     def ticket(self) -> int:
         """Return the number of the next flush to start, which covers every task completed before this call."""
         if self._start is None:
             return 0
         with self._changed:
-            if self._is_under_way:
-                return self._begun + 1
-        return self._begin()
+            if self._is_running:
+                return self._started + 1
+        return self._start_flush()
 
     def is_over(self, ticket: int) -> bool:
         """Return whether the ticket's flush has succeeded. If not, start a flush unless one is running."""
         with self._changed:
-            if ticket <= self._over:
+            if ticket <= self._succeeded:
                 return True
-            must_begin = not self._is_under_way
-        if must_begin:
-            self._begin()
+            must_start = not self._is_running
+        if must_start:
+            self._start_flush()
         return False
 
     def wait(self, ticket: int, timeout_s: float) -> bool:
@@ -57,23 +57,23 @@ class FlushBarrier:
                 left_s = deadline - time.monotonic()
                 if left_s <= 0:
                     return False
-                self._changed.wait_for(lambda: ticket <= self._over, min(left_s, LOOK_AGAIN_S))
+                self._changed.wait_for(lambda: ticket <= self._succeeded, min(left_s, LOOK_AGAIN_S))
         return True
 
-    def _begin(self) -> int:
+    def _start_flush(self) -> int:
         assert self._start is not None
         with self._changed:
-            if self._is_under_way:  # another thread started a flush, possibly too early for this caller
-                return self._begun + 1
-            self._begun += 1
-            self._is_under_way = True
-            number = self._begun
+            if self._is_running:  # another thread started a flush, possibly too early for this caller
+                return self._started + 1
+            self._started += 1
+            self._is_running = True
+            number = self._started
         self._start().add_done_callback(partial(self._ended, number))
         return number
 
     def _ended(self, number: int, future: Future[None]) -> None:
         with self._changed:
-            self._is_under_way = False
+            self._is_running = False
             if future.exception() is None:
-                self._over = number
+                self._succeeded = number
             self._changed.notify_all()

@@ -13,18 +13,18 @@ UNKNOWN = -1  # the client library's value for a commit without an epoch
 
 
 class LeaderEpochs:
-    __slots__ = ("_begun",)
+    __slots__ = ("_starts",)
 
     def __init__(self) -> None:
-        self._begun: deque[tuple[int, int]] = deque()  # (first offset read in an epoch, that epoch)
+        self._starts: deque[tuple[int, int]] = deque()  # (first offset read in an epoch, that epoch)
 
     def read(self, first: int, epoch: int | None) -> None:
         """Record a batch that starts at offset `first` and whose last record has `epoch`."""
-        if epoch is not None and epoch >= 0 and (not self._begun or epoch > self._begun[-1][1]):
-            self._begun.append((first, epoch))
+        if epoch is not None and epoch >= 0 and (not self._starts or epoch > self._starts[-1][1]):
+            self._starts.append((first, epoch))
 
     def before(self, offset: int) -> int:
         """Return the epoch of the record before `offset`, and forget the epochs of earlier records."""
-        while len(self._begun) > 1 and self._begun[1][0] < offset:
-            self._begun.popleft()
-        return self._begun[0][1] if self._begun and self._begun[0][0] < offset else UNKNOWN
+        while len(self._starts) > 1 and self._starts[1][0] < offset:
+            self._starts.popleft()
+        return self._starts[0][1] if self._starts and self._starts[0][0] < offset else UNKNOWN

@@ -44,7 +44,7 @@ from quorate.cluster.watched_thread import WatchedThread
 CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for a task's key
 BUSY_S = 0.01  # between two steps while a flush or commit is outstanding
 RETRY_S = 0.25
-PROBE_EVERY_S = 2.0  # asks about the task topic only
+PROBE_EVERY_S = 2.0  # the interval of metadata requests for the task topic
 LIST_EVERY_S = 30.0  # lists all topics
 TROUBLE_AFTER_S = 6.0
 KEEPER_IDLE_S = 5.0
@@ -62,7 +62,7 @@ class LogScanner:
         kafka: The Kafka cluster.
         prefix: The prefix of the topics.
         inbox: Receives the events.
-        flushes: What progress waits for before it is saved.
+        flushes: Delays each commit until the ledger's marks are on disk.
         producer: Writes checkpoints. It must use `acks=all`.
         failed: Called with the exception if one of the threads dies.
         kept_s: How long records stay in Kafka after their offset was committed.
@@ -170,13 +170,13 @@ class LogScanner:
         properties = RANGE_PROPERTIES | {"on_commit": self._on_commit, "error_cb": self._refusals}
         while not self._keeper.stopping.is_set():
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
-                self._keep(consumer)
-            self._rest()
+                self._work(consumer)
+            self._idle()
         if self._has_unsaved():  # progress arrived just before the stop
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
-                self._keep(consumer)
+                self._work(consumer)
 
-    def _keep(self, consumer: Consumer) -> None:
+    def _work(self, consumer: Consumer) -> None:
         """Work until the keeper stops, or has had nothing to do for a while."""
         opener, busy_s = Opener(self._kafka, self._group, consumer), time.monotonic()
         while not self._keeper.stopping.is_set():
@@ -196,7 +196,7 @@ class LogScanner:
         while self._save(consumer) and time.monotonic() < deadline:
             time.sleep(BUSY_S)
 
-    def _rest(self) -> None:
+    def _idle(self) -> None:
         """Watch the topics with the monitor. Return on any wake-up, change or error, or when a commit is due."""
         while self._monitor is not None and not self._keeper.stopping.is_set():
             if self._wake.wait(self._probe_s - time.monotonic()):
@@ -276,7 +276,7 @@ class LogScanner:
             _log.info("partitions_not_opened topic=%s why=%s", topic, error)
             self._retry_s |= dict.fromkeys(batch, time.monotonic() + RETRY_S)
             self._scan.missing.set()  # a deleted topic can also show as a timeout
-            return self._hear(error.args[0])
+            return self._handle_error(error.args[0])
         self._rereader.drop_read_ahead()
         for number, opening in openings.items():
             self._owned.open((topic, number), grants[number], opening)
@@ -286,7 +286,7 @@ class LogScanner:
         """Write checkpoints and send commits. Return whether any flush or commit is outstanding."""
         for message in consumer.consume(100, 0):  # also runs the callbacks
             if (error := message.error()) is not None:
-                self._hear(error)
+                self._handle_error(error)
         logs, now = self._owned.logs.values(), time.monotonic()
         for log in logs:
             if values := log.saved.take_flushed(self._flushes):
@@ -297,7 +297,7 @@ class LogScanner:
             try:
                 consumer.commit(offsets=commits, asynchronous=True)
             except KafkaException as error:
-                self._hear(error.args[0])
+                self._handle_error(error.args[0])
         return any(log.saved.is_busy for log in logs)
 
     def _on_commit(self, error: KafkaError | None, parts: Sequence[TopicPartition]) -> None:
@@ -305,7 +305,7 @@ class LogScanner:
         for part in parts:
             if (failure := part.error if part.error is not None else error) is not None:
                 failed.setdefault(part.topic, []).append(part.partition)
-                self._hear(failure)
+                self._handle_error(failure)
             elif (log := self._owned.logs.get((part.topic, part.partition))) is not None:
                 log.saved.confirm(part.offset, part.metadata or "")
         for topic, numbers in failed.items():
@@ -313,7 +313,7 @@ class LogScanner:
         if not failed:
             self._keeper_errors.clear()
 
-    def _hear(self, error: KafkaError) -> None:
+    def _handle_error(self, error: KafkaError) -> None:
         if error.code() in MISSING:
             self._scan.missing.set()
         else:

@@ -1,7 +1,7 @@
 """Finds out where the scan of a partition starts: its committed offset, its checkpoint, and whether it was truncated.
 
 A commit carries the highest leader epoch that its writer had read. A leader that truncates the log has a higher epoch,
-so a record below the committed offset that has a higher epoch is a new record, which nobody has read.
+so a record below the committed offset that has a higher epoch is a new record, which no node has read.
 """
 
 from __future__ import annotations
@@ -113,8 +113,8 @@ class Opener:
         return max(0, epoch_of(record))
 
     def _offsets(self, topic: str, numbers: Sequence[int], which: int) -> dict[int, int]:
-        asked = [TopicPartition(topic, number, which) for number in numbers]
-        found = _by_number(self._consumer.offsets_for_times(asked, timeout=ASK_S))
+        request = [TopicPartition(topic, number, which) for number in numbers]
+        found = _by_number(self._consumer.offsets_for_times(request, timeout=ASK_S))
         if any(part.offset < 0 for part in found.values()):
             raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
         return {number: part.offset for number, part in found.items()}

@@ -1,4 +1,4 @@
-"""The partitions that are open, shared by the threads of the log scanner.
+"""The partitions that this node currently reads, shared by the threads of the log scanner (`log_scanner.py`).
 
 One lock orders each partition's events: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
 """

@@ -49,8 +49,8 @@ class ReaderErrors:
     @property
     def trouble(self) -> str:
         """Why nothing can be consumed and what to do about it, or "". Any thread."""
-        heard_s, sentence = self._last
-        return sentence if time.monotonic() < heard_s + FORGOTTEN_S else ""
+        error_s, sentence = self._last
+        return sentence if time.monotonic() < error_s + FORGOTTEN_S else ""
 
     def clear(self) -> None:
         """Forget the last error, because a request has succeeded."""
@@ -58,15 +58,15 @@ class ReaderErrors:
 
     def records(self, messages: Iterable[Message]) -> list[Message]:
         """Return the messages that are records, and note the errors among the others."""
-        good: list[Message] = []
+        records: list[Message] = []
         for message in messages:
             if (error := message.error()) is None:
-                good.append(message)
+                records.append(message)
             else:
                 self.add(error)
-        if good:
+        if records:
             self.clear()
-        return good
+        return records
 
     def add(self, error: KafkaError) -> None:
         """Note an error, unless it is transient."""

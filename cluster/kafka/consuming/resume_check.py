@@ -40,28 +40,34 @@ class ResumeCheck:
             return messages
         firsts: dict[PartitionRef, Message] = {}
         for message in messages:
-            place = record_position(message)[:2]
-            if place in self._new:
-                firsts.setdefault(place, message)
+            partition_ref = record_position(message)[:2]
+            if partition_ref in self._new:
+                firsts.setdefault(partition_ref, message)
         if not firsts:
             return messages
-        again = self._read_again(firsts)
-        return [message for message in messages if record_position(message)[:2] not in again]
+        rewound = self._rewind(firsts)
+        return [message for message in messages if record_position(message)[:2] not in rewound]
 
-    def _read_again(self, firsts: dict[PartitionRef, Message]) -> set[PartitionRef]:
-        again: set[PartitionRef] = set()
+    def _rewind(self, firsts: dict[PartitionRef, Message]) -> set[PartitionRef]:
+        rewound: set[PartitionRef] = set()
         try:
-            committed = self._consumer.committed([TopicPartition(*place) for place in firsts], timeout=ASK_S)
+            committed = self._consumer.committed(
+                [TopicPartition(*partition_ref) for partition_ref in firsts], timeout=ASK_S
+            )
         except KafkaException as error:
             _log.warning("committed_places_unknown why=%s", error)
-            return {place for place, first in firsts.items() if self._seek(TopicPartition(*record_position(first)))}
+            return {
+                partition_ref
+                for partition_ref, first in firsts.items()
+                if self._seek(TopicPartition(*record_position(first)))
+            }
         for part in committed:
-            place = part.topic, part.partition
-            self._new.discard(place)
-            epoch, now = part.leader_epoch, firsts[place].leader_epoch()
-            if part.offset > 0 and epoch is not None and epoch >= 0 and now != epoch and self._seek(part):
-                again.add(place)
-        return again
+            partition_ref = part.topic, part.partition
+            self._new.discard(partition_ref)
+            epoch, first_epoch = part.leader_epoch, firsts[partition_ref].leader_epoch()
+            if part.offset > 0 and epoch is not None and epoch >= 0 and first_epoch != epoch and self._seek(part):
+                rewound.add(partition_ref)
+        return rewound
 
     def _seek(self, part: TopicPartition) -> bool:
         try:

@@ -1,8 +1,9 @@
 """Decides what to commit for one partition, and when to write a checkpoint.
 
-Progress first waits for the ledger's flush. Then its offset is committed and its checkpoint written. The commit points
-to the checkpoint only after the scan has read all of its pieces back, because an offset from a producer's
-acknowledgment says nothing about truncations between the records that the checkpoint describes and the checkpoint.
+New progress first waits until the ledger's marks are on disk (`flush_barrier.py`). Then its offset is committed and its
+checkpoint written. The commit points to the checkpoint only after the scan has read all of its pieces back. The
+producer's acknowledgment is not enough, because the log may have been truncated between the records that the checkpoint
+describes and the checkpoint itself.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ UNSEEN_CHECKPOINTS_MAX = 8  # the oldest is forgotten
 
 
 @dataclass(slots=True)
-class _Unseen:
+class _PendingCheckpoint:
     """A checkpoint that was sent to Kafka. `offsets` has those of the pieces that were scanned, by piece number."""
 
     position: int
@@ -51,7 +52,7 @@ class SavedProgress:
         self.leader_epoch, self._offset, self._pointer = opening.leader_epoch, opening.start, opening.pointer
         self.committed: int | None = None
         self._flushing: list[tuple[int, Progress]] = []  # with their tickets; at most two
-        self._unseen: dict[int, _Unseen] = {}
+        self._pending: dict[int, _PendingCheckpoint] = {}
         self._sent: tuple[int, str] | None = None
         self._confirmed: tuple[int, str] | None = None
         self._sent_s = 0.0
@@ -78,35 +79,35 @@ class SavedProgress:
                 del self._flushing[0]
                 self._offset = offset
                 if checkpoint is not None and is_useful:
-                    self._unseen[checkpoint_id] = _Unseen(checkpoint.position)
-                if len(self._unseen) > UNSEEN_CHECKPOINTS_MAX:
-                    del self._unseen[next(iter(self._unseen))]
+                    self._pending[checkpoint_id] = _PendingCheckpoint(checkpoint.position)
+                if len(self._pending) > UNSEEN_CHECKPOINTS_MAX:
+                    del self._pending[next(iter(self._pending))]
         return values
 
     def scanned(self, offsets: Sequence[int], values: Sequence[bytes]) -> None:
         """Look for the pieces of the checkpoints that this assignment has written."""
-        if self._unseen:
+        if self._pending:
             with self._lock:
                 for offset, value in zip(offsets, values, strict=True):
                     if is_checkpoint(value):
                         with contextlib.suppress(RecordError):
-                            self._see_piece(offset, value)
+                            self._record_piece(offset, value)
 
     def write_failed(self) -> None:
         """Stop waiting for checkpoints. The previous one stays valid."""
         with self._lock:
-            self._unseen.clear()
+            self._pending.clear()
 
     def next_commit(self, now: float) -> TopicPartition | None:
         """Return the commit to send now, if any."""
         with self._lock:
-            wanted = self._wanted()
-            if wanted == self._sent and now < self._sent_s + (REFRESH_S if wanted == self._confirmed else REPEAT_S):
+            desired = self._desired_commit()
+            if desired == self._sent and now < self._sent_s + (REFRESH_S if desired == self._confirmed else REPEAT_S):
                 return None
             if self._sent != self._confirmed and now < self._sent_s + REPEAT_S:
                 return None  # one commit at a time
-            self._sent, self._sent_s, self._confirmed = wanted, now, None
-            return TopicPartition(*self._partition, *wanted, self.leader_epoch)
+            self._sent, self._sent_s, self._confirmed = desired, now, None
+            return TopicPartition(*self._partition, *desired, self.leader_epoch)
 
     def confirm(self, offset: int, metadata: str) -> None:
         with self._lock:
@@ -117,7 +118,7 @@ class SavedProgress:
     def is_busy(self) -> bool:
         """Whether a flush or a commit is outstanding."""
         with self._lock:
-            return bool(self._flushing) or self._confirmed != self._wanted()
+            return bool(self._flushing) or self._confirmed != self._desired_commit()
 
     def is_due(self, now: float) -> bool:
         """Return whether there is progress to save, or the commit has to be refreshed."""
@@ -126,23 +127,26 @@ class SavedProgress:
     def is_released(self, now: float) -> bool:
         """Return whether the last progress has been saved, or has taken too long."""
         with self._lock:
-            is_saved = not (self._flushing or self._unseen) and self._confirmed == self._wanted()
+            is_saved = not (self._flushing or self._pending) and self._confirmed == self._desired_commit()
             return now >= self._release_s or (is_saved and self._release_s < math.inf)
 
     def _first_flushing(self) -> tuple[int, Progress] | None:
         with self._lock:
             return next(iter(self._flushing), None)
 
-    def _see_piece(self, offset: int, value: bytes) -> None:
+    def _record_piece(self, offset: int, value: bytes) -> None:
         piece = decode_piece(value)
-        if (unseen := self._unseen.get(piece.id)) is not None:
-            unseen.offsets.setdefault(piece.number, offset)
-            if len(unseen.offsets) == piece.total:
-                self._pointer = Pointer(piece.id, unseen.position, min(unseen.offsets.values()), offset + 1)
-                for older in list(self._unseen)[: list(self._unseen).index(piece.id) + 1]:
-                    del self._unseen[older]
+        if (pending := self._pending.get(piece.id)) is not None:
+            pending.offsets.setdefault(piece.number, offset)
+            if len(pending.offsets) == piece.total:
+                self._pointer = Pointer(piece.id, pending.position, min(pending.offsets.values()), offset + 1)
+                for older in list(self._pending)[: list(self._pending).index(piece.id) + 1]:
+                    del self._pending[older]
 
-    def _wanted(self) -> tuple[int, str]:
-        """Only records below the committed offset are deleted, and a checkpoint is stored at or above its position."""
+    def _desired_commit(self) -> tuple[int, str]:
+        """Return the offset and metadata to commit. The checkpoint is named only while it is ahead of the offset.
+
+        Its records then still exist: they lie at or above its position, and only records below the offset are deleted.
+        """
         pointer = self._pointer
         return self._offset, pointer.metadata if pointer is not None and pointer.position > self._offset else ""

@@ -1,6 +1,6 @@
-"""Reads the open partitions to their ends, in one thread that does nothing else.
+"""The scan: reads the owned partitions to their ends, and passes their records to the flow thread's inbox.
 
-While the inbox has no room the consumer is not polled, so the client library stops at its read-ahead limit. Each fetch
+While the inbox is full, the consumer is not polled, so the client library stops at its read-ahead limit. Each fetch
 takes a bounded share of every partition, so a large backlog does not starve the other partitions.
 """
 
@@ -29,7 +29,7 @@ SCAN_PROPERTIES = {
 }
 POLL_S = 0.05  # a record ends the wait immediately, but a newly opened partition does not
 IDLE_S = 1.0
-NO_ROOM_S = 0.002, 0.05  # the first and the longest wait
+BACKOFF_S = 0.002, 0.05  # the first and the longest wait
 MISSING = {KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError._UNKNOWN_TOPIC, KafkaError._UNKNOWN_PARTITION}
 
 
@@ -45,7 +45,7 @@ class Scan:
         """`changed()` is called when a partition has to be opened again or has a new commit."""
         self._owned, self._inbox, self._errors, self._changed = owned, inbox, errors, changed
         self._assigned: Mapping[PartitionId, OwnedLog] = {}
-        self._no_room_s = NO_ROOM_S[0]
+        self._backoff_s = BACKOFF_S[0]
         self.wake, self.missing = threading.Event(), threading.Event()
         self.records = 0
 
@@ -56,11 +56,11 @@ class Scan:
             self._handle(consumer.consume(100, 0))
             self.wake.wait(IDLE_S)
         elif self._inbox.has_room():
-            self._no_room_s = NO_ROOM_S[0]
+            self._backoff_s = BACKOFF_S[0]
             self._handle(next_messages(consumer, POLL_S))
         else:
-            self.wake.wait(self._no_room_s)
-            self._no_room_s = min(2 * self._no_room_s, NO_ROOM_S[1])
+            self.wake.wait(self._backoff_s)
+            self._backoff_s = min(2 * self._backoff_s, BACKOFF_S[1])
 
     def _follow_ownership(self, consumer: Consumer) -> None:
         old, new = self._assigned, self._owned.logs

@@ -12,33 +12,35 @@ PartitionRef = tuple[str, int]  # topic, partition
 
 
 class TruncationDetector:
+    """Follows the leader epochs and offsets of the partitions that one consumer reads."""
+
     def __init__(self) -> None:
         self._seen: dict[PartitionRef, tuple[int, int]] = {}  # the highest epoch, and the offset after the last record
         self._epochs: dict[PartitionRef, LeaderEpochs] = {}
 
-    def begin(self, place: PartitionRef, offset: int, epoch: int) -> None:
+    def begin(self, partition_ref: PartitionRef, offset: int, epoch: int) -> None:
         """Start from the offset and epoch that the previous owner committed."""
         if offset > 0 and epoch >= 0:
-            self._seen[place] = epoch, offset
+            self._seen[partition_ref] = epoch, offset
 
-    def is_truncated(self, place: PartitionRef, offset: int, epoch: int | None) -> bool:
+    def is_truncated(self, partition_ref: PartitionRef, offset: int, epoch: int | None) -> bool:
         """Note the next record that was read. Return true once for each truncation."""
         if epoch is None or epoch < 0:  # the broker does not report epochs
             return False
-        last_epoch, end = self._seen.get(place, (epoch, offset))
+        last_epoch, end = self._seen.get(partition_ref, (epoch, offset))
         is_truncated = epoch > last_epoch and offset < end
         if is_truncated or epoch >= last_epoch:
-            self._seen[place] = epoch, offset + 1 if is_truncated else max(end, offset + 1)
-        if is_truncated or place not in self._epochs:
-            self._epochs[place] = LeaderEpochs()
-        self._epochs[place].read(offset, epoch)
+            self._seen[partition_ref] = epoch, offset + 1 if is_truncated else max(end, offset + 1)
+        if is_truncated or partition_ref not in self._epochs:
+            self._epochs[partition_ref] = LeaderEpochs()
+        self._epochs[partition_ref].read(offset, epoch)
         return is_truncated
 
-    def epoch_before(self, place: PartitionRef, offset: int) -> int:
+    def epoch_before(self, partition_ref: PartitionRef, offset: int) -> int:
         """Return the leader epoch to commit with `offset`."""
-        epochs = self._epochs.get(place)
+        epochs = self._epochs.get(partition_ref)
         return UNKNOWN if epochs is None else epochs.before(offset)
 
-    def forget(self, place: PartitionRef) -> None:
-        self._seen.pop(place, None)
-        self._epochs.pop(place, None)
+    def forget(self, partition_ref: PartitionRef) -> None:
+        self._seen.pop(partition_ref, None)
+        self._epochs.pop(partition_ref, None)

@@ -24,18 +24,18 @@ def read_chosen(
 
     The key and value are empty if Kafka no longer has the record.
     """
-    unread = {place: deque(some) for place, some in offsets.items() if some}
+    unread = {partition: deque(some) for partition, some in offsets.items() if some}
     if not unread:
         return
     try:
         with closing(span_consumer(kafka)) as consumer:
             consumer.list_topics(timeout=timeout_s)  # otherwise the first read starts a second later
-            while spans := {place: _next_span(left) for place, left in unread.items() if left}:
-                for place, messages, span in read_spans(consumer, spans, silence_s=timeout_s):
+            while spans := {partition: _next_span(left) for partition, left in unread.items() if left}:
+                for partition, messages, span in read_spans(consumer, spans, silence_s=timeout_s):
                     found = {one.offset(): (one.key() or b"", one.value() or b"") for one in messages}
-                    while unread[place] and unread[place][0] < span.stop:
-                        offset = unread[place].popleft()
-                        yield place, offset, *found.get(offset, (b"", b""))
+                    while unread[partition] and unread[partition][0] < span.stop:
+                        offset = unread[partition].popleft()
+                        yield partition, offset, *found.get(offset, (b"", b""))
     except KafkaException as error:
         raise Unavailable(f"the tasks cannot be read from Kafka: {error.args[0].str()}") from error
 

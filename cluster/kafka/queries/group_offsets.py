@@ -16,6 +16,10 @@ def offsets_client(access: KafkaAccess, group: str) -> Consumer:
     return Consumer(access.consumer(own))
 
 
-def committed_offsets(member: Consumer, asked: list[TopicPartition], timeout_s: float) -> list[TopicPartition]:
+def committed_offsets(consumer: Consumer, partitions: list[TopicPartition], timeout_s: float) -> list[TopicPartition]:
     """Return the offsets in this client's group, negative where there is none. Raises `KafkaException`."""
-    return retry_on_stale_metadata(lambda left_s: member.committed(asked, timeout=left_s), timeout_s) if asked else []
+    return (
+        retry_on_stale_metadata(lambda left_s: consumer.committed(partitions, timeout=left_s), timeout_s)
+        if partitions
+        else []
+    )

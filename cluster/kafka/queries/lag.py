@@ -36,8 +36,8 @@ class LagReader:
     ) -> None:
         self._topics, self._monitor = topics, monitor
         self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), group))
-        self._places: list[PartitionRef] = []
-        self._places_until = 0.0
+        self._partitions: list[PartitionRef] = []
+        self._partitions_until = 0.0
         self.committed: dict[PartitionRef, int] = {}  # this and the next two are as of the last `read`
         self.ends: dict[PartitionRef, int] = {}
         self.open: dict[PartitionRef, int] = {}  # the number of uncommitted records
@@ -52,18 +52,23 @@ class LagReader:
             return dict.fromkeys(self._topics, 0)
         try:
             with self._client.use(timeout_s) as client:
-                self._find_places(client, timeout_s)
+                self._refresh_partitions(client, timeout_s)
                 # With commits read before ends, a task that moves between topics may count twice but is not missed.
-                parts = committed_offsets(client, [TopicPartition(*place) for place in self._places], timeout_s)
+                parts = committed_offsets(
+                    client, [TopicPartition(*partition) for partition in self._partitions], timeout_s
+                )
                 committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
-                ends = offsets_at(client, self._places, OFFSET_END, timeout_s)
-                never = [place for place, end in ends.items() if place not in committed and end > 0]
-                begins = offsets_at(client, never, OFFSET_BEGINNING, timeout_s) if never else {}
+                ends = offsets_at(client, self._partitions, OFFSET_END, timeout_s)
+                uncommitted = [partition for partition, end in ends.items() if partition not in committed and end > 0]
+                begins = offsets_at(client, uncommitted, OFFSET_BEGINNING, timeout_s) if uncommitted else {}
         except KafkaException as error:
-            self._places_until = 0.0
+            self._partitions_until = 0.0
             raise Unavailable(f"the backlog cannot be read from Kafka: {error}") from error
         self.committed, self.ends = committed, ends
-        self.open = {place: max(0, end - committed.get(place, begins.get(place, end))) for place, end in ends.items()}
+        self.open = {
+            partition: max(0, end - committed.get(partition, begins.get(partition, end)))
+            for partition, end in ends.items()
+        }
         lags = dict.fromkeys(self._topics, 0)
         for (topic, _), records in self.open.items():
             lags[topic] += records
@@ -72,15 +77,15 @@ class LagReader:
     def _is_still_empty(self) -> bool:
         if self._monitor is not None and self.open and not any(self.open.values()):
             with suppress(KafkaException, Unavailable), self._monitor.use(MONITOR_S) as client:
-                self._find_places(client, MONITOR_S)
-                return offsets_at(client, self._places, OFFSET_END, MONITOR_S) == self.ends
+                self._refresh_partitions(client, MONITOR_S)
+                return offsets_at(client, self._partitions, OFFSET_END, MONITOR_S) == self.ends
         return False
 
-    def _find_places(self, client: Consumer, timeout_s: float) -> None:
+    def _refresh_partitions(self, client: Consumer, timeout_s: float) -> None:
         now = time.monotonic()
-        if now >= self._places_until:
-            self._places = partitions_in(client, self._topics, timeout_s)
-            self._places_until = now + PARTITIONS_EVERY_S
+        if now >= self._partitions_until:
+            self._partitions = partitions_in(client, self._topics, timeout_s)
+            self._partitions_until = now + PARTITIONS_EVERY_S
 
 
 class TopicEnds:
@@ -90,8 +95,8 @@ class TopicEnds:
         self._topics = topics
         self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), "unused"))
         self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
-        self._places: list[PartitionRef] = []
-        self._places_until = 0.0
+        self._partitions: list[PartitionRef] = []
+        self._partitions_until = 0.0
 
     def read(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:
         """Return the end offset of each partition. Raises `Unavailable`."""
@@ -105,36 +110,38 @@ class TopicEnds:
         try:
             with self._client.use(timeout_s) as client:
                 now = time.monotonic()
-                if now >= self._places_until:
-                    places = partitions_in(client, self._topics, timeout_s)
-                    if missing := set(self._topics) - {topic for topic, _ in places}:
+                if now >= self._partitions_until:
+                    partitions = partitions_in(client, self._topics, timeout_s)
+                    if missing := set(self._topics) - {topic for topic, _ in partitions}:
                         # Another node may have just created the topic. Leaving it out would report it as empty.
                         raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
-                    self._places, self._places_until = places, now + PARTITIONS_EVERY_S
-                return offsets_at(client, self._places, which, timeout_s)
+                    self._partitions, self._partitions_until = partitions, now + PARTITIONS_EVERY_S
+                return offsets_at(client, self._partitions, which, timeout_s)
         except KafkaException as error:
             raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
 
 
-def partitions_in(handle: Consumer, topics: Iterable[str], timeout_s: float) -> list[PartitionRef]:
+def partitions_in(consumer: Consumer, topics: Iterable[str], timeout_s: float) -> list[PartitionRef]:
     """Return the partitions of those topics that exist. Raises `KafkaException`."""
-    found = handle.list_topics(timeout=timeout_s).topics
+    found = consumer.list_topics(timeout=timeout_s).topics
     return [(topic, partition) for topic in topics if topic in found for partition in found[topic].partitions]
 
 
 def offsets_at(
-    handle: Consumer, places: Sequence[PartitionRef], which: int, timeout_s: float
+    consumer: Consumer, partitions: Sequence[PartitionRef], which: int, timeout_s: float
 ) -> dict[PartitionRef, int]:
     """Return the `OFFSET_END` or `OFFSET_BEGINNING` offset of each partition.
 
     The protocol accepts both constants as timestamps. All partitions share one request, because every request waits for
     the consumer's current fetch. Raises `KafkaException` or `Unavailable`.
     """
-    if not places:
+    if not partitions:
         return {}
 
     def ask(left_s: float) -> dict[PartitionRef, int]:
-        parts = handle.offsets_for_times([TopicPartition(*place, which) for place in places], timeout=left_s)
+        parts = consumer.offsets_for_times(
+            [TopicPartition(*partition, which) for partition in partitions], timeout=left_s
+        )
         for part in parts:
             if part.error is not None:
                 raise KafkaException(part.error)

@@ -1,4 +1,6 @@
-"""Reads the records of unfinished tasks: those that neither a committed offset nor its checkpoint has passed (shell).
+"""Reads the records of unfinished tasks directly from Kafka, without asking the nodes that own them (shell).
+
+A record is unfinished if it is at or above the committed offset, and no checkpoint shows it as finished.
 
 A task can move between topics, or be copied to the end of its partition. Its new record is stored before the committed
 offset passes the old one. All offsets are therefore read before any end, so each unfinished task lies between the two.
@@ -82,24 +84,26 @@ class OpenRecords:
     def batches(self) -> Iterator[tuple[str, Sequence[Message]]]:
         """Yield each batch with its topic, without checkpoints and the records that they show to be finished."""
         for topic in dict.fromkeys(topic for topic, _ in self.spans):
-            spans = {place: span for place, span in self.spans.items() if place[0] == topic}
-            finished = {place: self._finished(place) for place in spans}
-            for place, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
+            spans = {partition: span for partition, span in self.spans.items() if partition[0] == topic}
+            finished = {partition: self._finished(partition) for partition in spans}
+            for partition, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
                 self.records_read += len(messages)
                 yield (
                     topic,
                     [
                         one
                         for one in messages
-                        if (one.offset() or 0) not in finished[place] and not holds_checkpoint(one)
+                        if (one.offset() or 0) not in finished[partition] and not holds_checkpoint(one)
                     ],
                 )
 
-    def _finished(self, place: PartitionId) -> BitMap64:
+    def _finished(self, partition: PartitionId) -> BitMap64:
         """Return the uncommitted offsets that a new owner would skip. Like the owner, ignore a damaged checkpoint."""
-        pointer, span, finished = parse_pointer(self._metadata.get(place, "")), self.spans[place], BitMap64()
+        pointer, span, finished = parse_pointer(self._metadata.get(partition, "")), self.spans[partition], BitMap64()
         if pointer is not None and span.first < pointer.position and pointer.stop <= span.stop:
-            batches = read_spans(self._consumer, {place: Span(pointer.first, pointer.stop)}, silence_s=self._timeout_s)
+            batches = read_spans(
+                self._consumer, {partition: Span(pointer.first, pointer.stop)}, silence_s=self._timeout_s
+            )
             values = [one.value() or b"" for _, messages, _ in batches for one in messages if holds_checkpoint(one)]
             with suppress(RecordError):
                 checkpoint = find_checkpoint(pointer, values, span.first)
@@ -112,26 +116,34 @@ class OpenRecords:
         self, topics: Sequence[str], other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
     ) -> dict[PartitionId, Span]:
         consumer, timeout_s = self._consumer, self._timeout_s
-        places = partitions_in(consumer, [*topics, *(one for some in other_groups.values() for one in some)], timeout_s)
-        begins = offsets_at(consumer, places, OFFSET_BEGINNING, timeout_s)
+        partitions = partitions_in(
+            consumer, [*topics, *(one for some in other_groups.values() for one in some)], timeout_s
+        )
+        begins = offsets_at(consumer, partitions, OFFSET_BEGINNING, timeout_s)
         commits = committed_offsets(
-            consumer, [TopicPartition(*place) for place in places if place[0] in topics], timeout_s
+            consumer, [TopicPartition(*partition) for partition in partitions if partition[0] in topics], timeout_s
         )
         unknown = [(one.topic, one.partition) for one in commits if one.offset < 0 and one.topic in legacy]
         used = [
-            place for place, end in offsets_at(consumer, unknown, OFFSET_END, timeout_s).items() if end > begins[place]
+            partition
+            for partition, end in offsets_at(consumer, unknown, OFFSET_END, timeout_s).items()
+            if end > begins[partition]
         ]
-        asked = {group: [place for place in places if place[0] in some] for group, some in other_groups.items()}
-        for place in used:
-            asked.setdefault(place[0], []).append(place)
-        for group, some in asked.items():
+        by_group = {
+            group: [partition for partition in partitions if partition[0] in some]
+            for group, some in other_groups.items()
+        }
+        for partition in used:
+            by_group.setdefault(partition[0], []).append(partition)
+        for group, some in by_group.items():
             with closing(offsets_client(self._access, group)) as client:
-                commits += committed_offsets(client, [TopicPartition(*place) for place in some], timeout_s)
+                commits += committed_offsets(client, [TopicPartition(*partition) for partition in some], timeout_s)
         committed = {(one.topic, one.partition): one.offset for one in commits if one.offset >= 0}
         self._metadata = {(one.topic, one.partition): one.metadata or "" for one in commits}
-        ends = offsets_at(consumer, places, OFFSET_END, timeout_s)
+        ends = offsets_at(consumer, partitions, OFFSET_END, timeout_s)
         return {
-            place: Span(min(max(begins[place], committed.get(place, 0)), ends[place]), ends[place]) for place in places
+            partition: Span(min(max(begins[partition], committed.get(partition, 0)), ends[partition]), ends[partition])
+            for partition in partitions
         }
 
 

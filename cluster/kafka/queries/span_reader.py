@@ -42,30 +42,30 @@ def read_spans(
 
     Raises `Unavailable` if Kafka returns nothing for `silence_s`.
     """
-    left = {place: span for place, span in spans.items() if span.first < span.stop}
-    if not left:
+    remaining = {partition: span for partition, span in spans.items() if span.first < span.stop}
+    if not remaining:
         return
-    consumer.assign([TopicPartition(*place, span.first) for place, span in left.items()])
-    heard_at = time.monotonic()
+    consumer.assign([TopicPartition(*partition, span.first) for partition, span in remaining.items()])
+    received_at = time.monotonic()
     try:
-        while left:
+        while remaining:
             first = consumer.poll(POLL_S)  # `consume` would wait for a full batch
             messages = [] if first is None else [first, *consumer.consume(PIECE_RECORDS_MAX - 1, 0)]
-            for place, piece in groupby(messages, _place):
-                if place not in left:
+            for partition, piece in groupby(messages, _partition_of):
+                if partition not in remaining:
                     continue
-                heard_at = time.monotonic()
-                span = left[place]
+                received_at = time.monotonic()
+                span = remaining[partition]
                 inside, stop = _within(piece, span)
-                yield place, inside, Span(span.first, stop)
+                yield partition, inside, Span(span.first, stop)
                 if stop < span.stop:
-                    left[place] = Span(stop, span.stop)
+                    remaining[partition] = Span(stop, span.stop)
                 else:
-                    del left[place]
-                    consumer.incremental_unassign([TopicPartition(*place)])
-            if left and time.monotonic() - heard_at > silence_s:
+                    del remaining[partition]
+                    consumer.incremental_unassign([TopicPartition(*partition)])
+            if remaining and time.monotonic() - received_at > silence_s:
                 raise Unavailable(
-                    f"{len(left)} partitions of {next(iter(left))[0]} returned no records for {silence_s:g} s"
+                    f"{len(remaining)} partitions of {next(iter(remaining))[0]} returned no records for {silence_s:g} s"
                 )
     finally:
         consumer.unassign()
@@ -107,8 +107,14 @@ def _whole_topics(
     consumer = span_consumer(kafka)
     try:
         found = consumer.list_topics(timeout=timeout_s).topics
-        places = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
-        yield consumer, {place: Span(*watermarks_of(consumer, TopicPartition(*place), timeout_s)) for place in places}
+        partitions = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
+        yield (
+            consumer,
+            {
+                partition: Span(*watermarks_of(consumer, TopicPartition(*partition), timeout_s))
+                for partition in partitions
+            },
+        )
     except KafkaException as error:
         raise Unavailable(f"the topics cannot be read: {error.args[0].str()}") from error
     finally:
@@ -132,5 +138,5 @@ def _within(messages: Iterable[Message], span: Span) -> tuple[list[Message], int
     return inside, stop
 
 
-def _place(message: Message) -> PartitionId:
+def _partition_of(message: Message) -> PartitionId:
     return message.topic() or "", message.partition() or 0

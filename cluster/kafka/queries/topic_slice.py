@@ -58,12 +58,12 @@ class TopicSlice:
 
     def count_before(self, cursor: str) -> int:
         """Return the number of records before `cursor`. An empty cursor means the end of the topic."""
-        place = parse_place(cursor)
-        if place is None:
+        position = parse_place(cursor)
+        if position is None:
             return self.total
-        before = sum(end - low for partition, (low, end) in self.ends.items() if partition < place[0])
-        low, end = self.ends.get(place[0], (0, 0))
-        return before + min(max(place[1] - low, 0), end - low)
+        before = sum(end - low for partition, (low, end) in self.ends.items() if partition < position[0])
+        low, end = self.ends.get(position[0], (0, 0))
+        return before + min(max(position[1] - low, 0), end - low)
 
     def records(self, cursor: str, starts: Mapping[int, int] | None = None) -> Iterator[StoredRecord]:
         """Yield the records from `cursor` on, or from the beginning if it is empty.

@@ -28,7 +28,7 @@ from quorate.cluster.watched_thread import WatchedThread
 PARTITION = 0  # the owner topic has only one
 BEAT_EVERY_S = 1.0
 SILENCE_S = 6.0  # after this long without a heartbeat, a node counts as dead
-LOOK_EVERY_S = 0.25
+POLL_S = 0.25
 ASK_S = 2.0
 ENTRIES_MAX = 100  # Kafka accepts 4,096 bytes of metadata by default
 
@@ -95,15 +95,15 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
     with closing(_client(kafka, topic)) as client:
         try:
             entries = _read(client, topics, within_s)[1]
-            began = changed = asked = time.monotonic()
-            while entries and asked - changed < SILENCE_S:
-                if changed > began and asked - began >= within_s:
+            started_at = changed_at = read_at = time.monotonic()
+            while entries and read_at - changed_at < SILENCE_S:
+                if changed_at > started_at and read_at - started_at >= within_s:
                     return True
-                time.sleep(LOOK_EVERY_S)
-                before, asked = entries, time.monotonic()
+                time.sleep(POLL_S)
+                before, read_at = entries, time.monotonic()
                 entries = _read(client, topics, ASK_S)[1]
                 if entries != before:
-                    changed = time.monotonic()
+                    changed_at = time.monotonic()
         except KafkaException as error:
             raise Unavailable(f"the heartbeats in group {topic} cannot be read: {error.args[0].str()}") from error
     return False

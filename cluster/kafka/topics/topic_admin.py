@@ -13,7 +13,7 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from quorate.cluster.kafka.access.access_check import SAY_AGAIN_S, connect
+from quorate.cluster.kafka.access.access_check import LOG_INTERVAL_S, connect
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.topics.topic_rules import is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
@@ -200,9 +200,8 @@ def keep_bytes(kafka: KafkaAccess | str, topic: str, size_bytes: int, kept_s: fl
 
     If the settings cannot be changed, log the command that changes them.
     """
-    segment_bytes = max(
-        SEGMENT_BYTES_MIN, size_bytes // SEGMENTS
-    )  # Kafka deletes only whole segments, so one segment is subtracted from the limit
+    # Kafka deletes only whole segments, so one segment is subtracted from the limit.
+    segment_bytes = max(SEGMENT_BYTES_MIN, size_bytes // SEGMENTS)
     wanted = {
         topic: {
             "retention.ms": str(int(kept_s * 1000)),
@@ -244,15 +243,15 @@ class RecordDeleter:
         self._kafka = KafkaAccess.of(kafka)
         self._admin: AdminClient | None = None
         self._used_s = 0.0
-        self._led: set[tuple[str, int]] = set()
-        self._look_at, self._patience_s = 0.0, LEADERS_S
+        self._with_leader: set[tuple[str, int]] = set()
+        self._refresh_at, self._metadata_timeout_s = 0.0, LEADERS_S
         self._requests: list[tuple[str, Future[Any]]] = []  # each ends within DELETED_S
         self._warn_at = 0.0
 
     def delete_below(self, offsets: Mapping[tuple[str, int], int]) -> None:
         """Start deleting the records of each (topic, partition) below its offset, without waiting for the result."""
         self._check_answers()
-        if offsets and self.knows_leaders(offsets, self._patience_s):
+        if offsets and self.knows_leaders(offsets, self._metadata_timeout_s):
             with contextlib.suppress(KafkaException):
                 self._requests += [(part.topic, answer) for part, answer in self.start(offsets, DELETED_S).items()]
 
@@ -260,7 +259,7 @@ class RecordDeleter:
         """Drop the Kafka client once its requests are over. The next deletion creates another."""
         self._check_answers()
         if self._admin is not None and time.monotonic() >= self._used_s + DELETER_KEPT_S:
-            self._admin, self._led = None, set()  # a new client knows no leaders
+            self._admin, self._with_leader = None, set()  # a new client knows no leaders
 
     def _check_answers(self) -> None:
         requests, self._requests = self._requests, []
@@ -272,7 +271,7 @@ class RecordDeleter:
 
     def _warn(self, topic: str, why: str) -> None:
         if time.monotonic() >= self._warn_at:
-            self._warn_at = time.monotonic() + SAY_AGAIN_S
+            self._warn_at = time.monotonic() + LOG_INTERVAL_S
             _log.warning(
                 "records_stay_in_kafka topic=%s why=%s do=allow DeleteRecords, or the topic grows without limit",
                 topic,
@@ -285,28 +284,28 @@ class RecordDeleter:
         self._used_s = time.monotonic()
         return self._admin
 
-    def knows_leaders(self, places: Collection[tuple[str, int]], timeout_s: float) -> bool:
+    def knows_leaders(self, partitions: Collection[tuple[str, int]], timeout_s: float) -> bool:
         """Return whether all these partitions have a known leader. Asks Kafka once a minute, or if one is missing."""
         now = time.monotonic()
-        if now >= self._look_at or not self._led.issuperset(places):
-            self._look_at = now + LEADERS_EVERY_S
+        if now >= self._refresh_at or not self._with_leader.issuperset(partitions):
+            self._refresh_at = now + LEADERS_EVERY_S
             try:
                 found = self._client().list_topics(timeout=max(0.0, timeout_s)).topics
             except KafkaException:
-                self._led, self._patience_s = set(), min(2 * self._patience_s, LEADERS_MAX_S)
+                self._with_leader, self._metadata_timeout_s = set(), min(2 * self._metadata_timeout_s, LEADERS_MAX_S)
                 return False
-            self._led = {
+            self._with_leader = {
                 (topic, number)
                 for topic, each in found.items()
                 for number, partition in each.partitions.items()
                 if partition.leader >= 0
             }
-        return self._led.issuperset(places)
+        return self._with_leader.issuperset(partitions)
 
     def start(self, offsets: Mapping[tuple[str, int], int], timeout_s: float) -> dict[TopicPartition, Future[Any]]:
         """Start the deletions. Call this only after `knows_leaders` returned true. Raises `KafkaException`."""
-        asked = [TopicPartition(topic, number, offset) for (topic, number), offset in offsets.items()]
-        return self._client().delete_records(asked, request_timeout=timeout_s, operation_timeout=timeout_s)
+        request = [TopicPartition(topic, number, offset) for (topic, number), offset in offsets.items()]
+        return self._client().delete_records(request, request_timeout=timeout_s, operation_timeout=timeout_s)
 
 
 def _created_on_first_use(admin: AdminClient, topic: str, timeout_s: float) -> bool:

@@ -23,20 +23,20 @@ _log = logging.getLogger(__name__)
 def add_partitions(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> None:
     """Add the partitions that `nodes` voters need, or log how to. Raises `Unavailable` and `SettingsError`."""
     admin, metadata = connect(kafka, timeout_s)
-    few = [
+    requests = [
         NewPartitions(topic, wanted)
         for topic in topics
         if topic in metadata.topics
         and 0 < len(metadata.topics[topic].partitions) < (wanted := partitions_of(topic, nodes))
     ]
-    for topic, future in (admin.create_partitions(few, request_timeout=timeout_s) if few else {}).items():
+    for topic, future in (admin.create_partitions(requests, request_timeout=timeout_s) if requests else {}).items():
         try:
             future.result(timeout_s)
         except (KafkaException, TimeoutError) as error:
             if isinstance(error, KafkaException) and error.args[0].code() == KafkaError.INVALID_PARTITIONS:
                 continue  # another node was faster
-            do = how_to_add(kafka, topic, partitions_of(topic, nodes))
-            _log.warning("too_few_partitions topic=%s nodes=%d why=%s do=%s", topic, nodes, error, do)
+            command = how_to_add(kafka, topic, partitions_of(topic, nodes))
+            _log.warning("too_few_partitions topic=%s nodes=%d why=%s do=%s", topic, nodes, error, command)
 
 
 def how_to_add(kafka: KafkaAccess | str, topic: str, partitions: int) -> str:

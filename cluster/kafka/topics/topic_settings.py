@@ -68,8 +68,8 @@ def read_settings(
     failed: dict[str, Failure] = {}
     left = list(topics)
     while left:
-        asked, left = [ConfigResource(ResourceType.TOPIC, topic) for topic in left], []
-        for resource, answer in admin.describe_configs(asked, request_timeout=timeout_s).items():
+        resources, left = [ConfigResource(ResourceType.TOPIC, topic) for topic in left], []
+        for resource, answer in admin.describe_configs(resources, request_timeout=timeout_s).items():
             try:
                 entries = answer.result(timeout_s)
             except (KafkaException, TimeoutError) as error:

@@ -12,7 +12,7 @@ from quorate.cluster.values.log.topics import LANES
 
 TOGETHER = 4
 TASKS_TOGETHER = 256
-_LONG = tuple(f".{lane}." for lane in LANES if lane.endswith("-long"))
+_LONG_LANES = tuple(f".{lane}." for lane in LANES if lane.endswith("-long"))
 # The multiplier for Fibonacci hashing: it spreads consecutive groups evenly, and no stride of keys hits one partition
 # only.
 _GOLDEN = 0x9E37_79B9_7F4A_7C15
@@ -24,12 +24,12 @@ def keys_together(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
     if topic.endswith(".tasks"):
         return TASKS_TOGETHER
-    return 1 if any(lane in topic for lane in _LONG) else TOGETHER
+    return 1 if any(lane in topic for lane in _LONG_LANES) else TOGETHER
 
 
-def partition_of(key: bytes, together: int, partitions: int) -> int:
+def partition_of(key: bytes, group_size: int, partitions: int) -> int:
     """Return the partition of a task key. For any other key return -1, which lets the client library choose."""
     if len(key) != KEY_BYTES:
         return -1
-    spread = int.from_bytes(key, "big") // together * _GOLDEN & _BITS_64
+    spread = int.from_bytes(key, "big") // group_size * _GOLDEN & _BITS_64
     return (spread >> 32) * partitions >> 32

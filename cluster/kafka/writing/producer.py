@@ -1,4 +1,7 @@
-"""Produces records, with one answer for each. Also has a reader of whole topics and the in-process broker."""
+"""The Kafka producer of a node, which reports the outcome of each record to a callback (shell).
+
+The module also has a consumer for whole topics, and the in-process broker that the demo uses.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ Record = tuple[bytes, bytes]  # key, value
 Answer = tuple[int, str | None]  # a record's index in the batch, and None or the reason why it was not stored
 
 
-class _Held(NamedTuple):
+class _PendingSend(NamedTuple):
     """The arguments of a `send` that waits for its topic's partition count, until `deadline`."""
 
     topic: str
@@ -44,7 +47,7 @@ class _Held(NamedTuple):
     deadline: float
 
     def fail(self, reason: str) -> None:
-        self.on_answers([(place, reason) for place in range(len(self.records))])
+        self.on_answers([(index, reason) for index in range(len(self.records))])
 
 
 class TaskProducer:
@@ -86,10 +89,10 @@ class TaskProducer:
         self._is_on_demand = counts_from is not None
         self._partitions: dict[str, int] = {} if counts_from is None else counts_from._partitions  # the counts in use
         self._seen: dict[str, int] = {}  # the counts that Kafka reported last
-        self._held: list[_Held] = []
+        self._held: list[_PendingSend] = []
         self._held_records, self._held_lock = 0, threading.Lock()
-        self._timeout_s, self._patience_s = timeout_s, TOPICS_WITHIN_S
-        self._answered: set[_Sent] = set()  # sends with reports from the current poll; polling thread only
+        self._timeout_s, self._metadata_timeout_s = timeout_s, TOPICS_WITHIN_S
+        self._answered: set[_DeliveryReports] = set()  # sends with reports from the current poll; polling thread only
         self._stopping = threading.Event()
         self._running: tuple[Producer, threading.Thread] | None = None
         self._senders, self._used_s, self._lock = 0, 0.0, threading.Lock()
@@ -116,7 +119,7 @@ class TaskProducer:
                 producer = self._open()
                 self._senders += 1
         except KafkaException as error:
-            return on_answers([(place, _reason(error)) for place in range(len(records))])
+            return on_answers([(index, _reason(error)) for index in range(len(records))])
         try:
             self._send(producer, topic, records, on_answers, chosen)
         finally:
@@ -133,26 +136,26 @@ class TaskProducer:
     ) -> None:
         together, partitions = keys_together(topic), self._partitions.get(topic, 0)
         if not partitions and chosen is None and any(len(key) == KEY_BYTES for key, _ in records):
-            return self._hold(_Held(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
-        sent = _Sent(on_answers, self._answered)
+            return self._hold(_PendingSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
+        reports = _DeliveryReports(on_answers, self._answered)
         batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
-        for place, (key, value) in enumerate(records):
+        for index, (key, value) in enumerate(records):
             partition = partition_of(key, together, partitions) if partitions else -1
             partition = partition if chosen is None else chosen
-            places, messages = batches.setdefault(partition, ([], []))
-            places.append(place)
-            messages.append({"key": key, "value": value, "callback": partial(sent.report, place)})
+            indexes, messages = batches.setdefault(partition, ([], []))
+            indexes.append(index)
+            messages.append({"key": key, "value": value, "callback": partial(reports.report, index)})
         refused: list[Answer] = []
-        for partition, (places, messages) in batches.items():
+        for partition, (indexes, messages) in batches.items():
             try:
                 queued = producer.produce_batch(topic, messages, partition=partition)
             except (BufferError, KafkaException) as error:
-                refused += [(place, _reason(error)) for place in places]
+                refused += [(index, _reason(error)) for index in indexes]
                 continue
             if queued < len(messages):
                 refused += [
-                    (place, _reason(message["_error"]))
-                    for place, message in zip(places, messages, strict=True)
+                    (index, _reason(message["_error"]))
+                    for index, message in zip(indexes, messages, strict=True)
                     if "_error" in message
                 ]
         if refused:
@@ -163,9 +166,9 @@ class TaskProducer:
         reasons: list[str | None] = ["no acknowledgement from Kafka in time"] * len(records)
         if not records:
             return reasons
-        places: dict[str, list[int]] = {}
-        for place, (topic, _, _) in enumerate(records):
-            places.setdefault(topic, []).append(place)
+        indexes: dict[str, list[int]] = {}
+        for index, (topic, _, _) in enumerate(records):
+            indexes.setdefault(topic, []).append(index)
         open_count = len(records)
         lock, all_answered = threading.Lock(), threading.Lock()
         all_answered.acquire()
@@ -173,14 +176,14 @@ class TaskProducer:
         def answer(of_topic: list[int], answers: list[Answer]) -> None:
             nonlocal open_count
             with lock:
-                for place, reason in answers:
-                    reasons[of_topic[place]] = reason
+                for index, reason in answers:
+                    reasons[of_topic[index]] = reason
                 open_count -= len(answers)
                 if open_count == 0:
                     all_answered.release()
 
-        for topic, of_topic in places.items():
-            self.send(topic, [records[place][1:] for place in of_topic], partial(answer, of_topic))
+        for topic, of_topic in indexes.items():
+            self.send(topic, [records[index][1:] for index in of_topic], partial(answer, of_topic))
         all_answered.acquire(timeout=max(0.0, timeout_s))
         with lock:
             return list(reasons)
@@ -192,7 +195,7 @@ class TaskProducer:
             thread.join(timeout_s)
             self._send_held(producer, min(timeout_s, TOPICS_WITHIN_S), math.inf)
             producer.flush(timeout_s)
-            self._hand_over()
+            self._run_callbacks()
 
     def _open(self) -> Producer:
         if self._running is None:
@@ -203,15 +206,15 @@ class TaskProducer:
         return self._running[0]
 
     def _poll(self, producer: Producer) -> None:
-        look_at = math.inf if self._is_on_demand else 0.0
+        refresh_at = math.inf if self._is_on_demand else 0.0
         while not self._stopping.is_set() and not (self._is_on_demand and self._close_if_idle(producer)):
-            if time.monotonic() >= look_at:
-                look_at = time.monotonic() + TOPICS_EVERY_S
-                self._look_at_topics(producer)
+            if time.monotonic() >= refresh_at:
+                refresh_at = time.monotonic() + TOPICS_EVERY_S
+                self._refresh_partition_counts(producer)
             if self._held:
-                self._send_held(producer, self._patience_s, time.monotonic())
+                self._send_held(producer, self._metadata_timeout_s, time.monotonic())
             producer.poll(0.1)
-            self._hand_over()
+            self._run_callbacks()
 
     def _close_if_idle(self, producer: Producer) -> bool:
         """Give up the client if every record has been answered and none was sent for a while."""
@@ -221,21 +224,21 @@ class TaskProducer:
             self._running = None
             return True
 
-    def _look_at_topics(self, producer: Producer) -> None:
-        """Refresh the partition counts. Added partitions are used from the second look on, when they have an owner."""
+    def _refresh_partition_counts(self, producer: Producer) -> None:
+        """Refresh the partition counts. Added partitions are used one refresh later, when they have an owner."""
         with contextlib.suppress(KafkaException):
             topics = producer.list_topics(timeout=TOPICS_WITHIN_S).topics
             seen = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions}
             self._partitions |= {name: min(count, self._seen.get(name, count)) for name, count in seen.items()}
             self._seen |= seen
 
-    def _hold(self, held: _Held) -> None:
-        """Hold records until the partition count is known, because the library's partitioner differs from ours."""
+    def _hold(self, held: _PendingSend) -> None:
+        """Hold records until the partition count is known, because the library's partitioner differs from Quorate's."""
         with self._held_lock:
-            if has_room := self._held_records < PRODUCER_QUEUE_RECORDS_MAX:
+            if has_capacity := self._held_records < PRODUCER_QUEUE_RECORDS_MAX:
                 self._held.append(held)
                 self._held_records += len(held.records)
-        if not has_room:
+        if not has_capacity:
             held.fail(QUEUE_FULL)
 
     def _send_held(self, producer: Producer, timeout_s: float, now: float) -> None:
@@ -251,7 +254,7 @@ class TaskProducer:
                 elif found.error is not None:
                     errors[topic] = found.error
         except KafkaException:
-            self._patience_s = min(2 * self._patience_s, TOPIC_WITHIN_MAX_S)
+            self._metadata_timeout_s = min(2 * self._metadata_timeout_s, TOPIC_WITHIN_MAX_S)
         with self._held_lock:
             waiting, self._held, self._held_records = self._held, [], 0
         for held in waiting:
@@ -263,28 +266,28 @@ class TaskProducer:
             else:
                 self._hold(held)
 
-    def _hand_over(self) -> None:
+    def _run_callbacks(self) -> None:
         answered = list(self._answered)
         self._answered.clear()
-        for sent in answered:
-            sent.hand_over()
+        for reports in answered:
+            reports.run_callback()
 
 
-class _Sent:
+class _DeliveryReports:
     """Collects the delivery reports of one `send` during a poll, and passes them on together after the poll."""
 
     __slots__ = ("_answers", "_on_answers", "_touched")
 
-    def __init__(self, on_answers: Callable[[list[Answer]], None], touched: set[_Sent]) -> None:
+    def __init__(self, on_answers: Callable[[list[Answer]], None], touched: set[_DeliveryReports]) -> None:
         self._on_answers, self._touched = on_answers, touched
         self._answers: list[Answer] = []
 
-    def report(self, place: int, error: KafkaError | None, _message: Message) -> None:
+    def report(self, index: int, error: KafkaError | None, _message: Message) -> None:
         if not self._answers:
             self._touched.add(self)
-        self._answers.append((place, None if error is None else error.str()))
+        self._answers.append((index, None if error is None else error.str()))
 
-    def hand_over(self) -> None:
+    def run_callback(self) -> None:
         answers, self._answers = self._answers, []
         self._on_answers(answers)
 

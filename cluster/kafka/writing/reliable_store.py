@@ -1,6 +1,6 @@
 """Writes records to Kafka, and retries forever until they are acknowledged (shell).
 
-The caller passes a value of its own with each batch, and gets it back with the indexes of the acknowledged records.
+The caller passes a *context* with each batch, and gets it back with the indexes of the acknowledged records.
 Records that depend on a write stay uncompleted until then.
 """
 
@@ -16,71 +16,74 @@ from quorate.cluster.kafka.writing.producer import Answer, Record, TaskProducer
 
 AGAIN_S = 0.2  # between two attempts of a failed write
 
-What = TypeVar("What")
+Context = TypeVar("Context")
 
 
 @dataclass(frozen=True, slots=True)
-class _Sent(Generic[What]):
-    what: What
+class _Write(Generic[Context]):
+    context: Context
     topic: str
     records: Sequence[Record]
-    places: Sequence[int]  # the indexes of these records in the caller's batch
+    indexes: Sequence[int]  # the indexes of these records in the caller's batch
     partition: int | None
 
-    def only(self, chosen: Sequence[int]) -> _Sent[What]:
+    def only(self, chosen: Sequence[int]) -> _Write[Context]:
         """Return a copy with only the records at the `chosen` indexes."""
-        records, places = [self.records[at] for at in chosen], [self.places[at] for at in chosen]
-        return _Sent(self.what, self.topic, records, places, self.partition)
+        records, indexes = [self.records[at] for at in chosen], [self.indexes[at] for at in chosen]
+        return _Write(self.context, self.topic, records, indexes, self.partition)
 
 
-class ReliableStore(Generic[What]):
+class ReliableStore(Generic[Context]):
     """The pending writes of one thread.
 
-    `heard()` is called, from any thread, when answers have arrived. `is_wanted(what, index)` is called before each
-    attempt, and the record is dropped if it returns false. `retries` counts the records that were sent again.
+    `on_answer()` is called, from any thread, when answers have arrived. `is_wanted(context, index)` is called before
+    each attempt, and the record is dropped if it returns false. `retries` counts the records that were sent again.
     """
 
     def __init__(
-        self, producer: TaskProducer, heard: Callable[[], None], is_wanted: Callable[[What, int], bool] | None = None
+        self,
+        producer: TaskProducer,
+        on_answer: Callable[[], None],
+        is_wanted: Callable[[Context, int], bool] | None = None,
     ) -> None:
-        self._producer, self._heard, self._is_wanted = producer, heard, is_wanted
-        self._answered: deque[tuple[_Sent[What], list[Answer]]] = deque()  # filled by any thread
-        self._again: list[tuple[float, _Sent[What]]] = []
+        self._producer, self._on_answer, self._is_wanted = producer, on_answer, is_wanted
+        self._answered: deque[tuple[_Write[Context], list[Answer]]] = deque()  # filled by any thread
+        self._to_retry: list[tuple[float, _Write[Context]]] = []
         self.retries = 0
 
-    def store(self, what: What, topic: str, records: Sequence[Record], *, partition: int | None = None) -> None:
+    def store(self, context: Context, topic: str, records: Sequence[Record], *, partition: int | None = None) -> None:
         """Start writing records to `partition`, or to the partitions of their keys if it is None."""
-        self._send(_Sent(what, topic, records, range(len(records)), partition))
+        self._send(_Write(context, topic, records, range(len(records)), partition))
 
-    def stored(self, now: float) -> list[tuple[What, list[int]]]:
+    def stored(self, now: float) -> list[tuple[Context, list[int]]]:
         """Return the batches and record indexes acknowledged since the last call, and schedule retries for failures."""
-        found: list[tuple[What, list[int]]] = []
+        found: list[tuple[Context, list[int]]] = []
         while self._answered:
-            sent, answers = self._answered.popleft()
-            acknowledged = [sent.places[at] for at, reason in answers if reason is None]
-            missing = [at for at, reason in answers if reason is not None]
-            if missing:
-                self.retries += len(missing)
-                self._again.append((now + AGAIN_S, sent.only(missing)))
+            write, answers = self._answered.popleft()
+            acknowledged = [write.indexes[at] for at, reason in answers if reason is None]
+            failed = [at for at, reason in answers if reason is not None]
+            if failed:
+                self.retries += len(failed)
+                self._to_retry.append((now + AGAIN_S, write.only(failed)))
             if acknowledged:
-                found.append((sent.what, acknowledged))
+                found.append((write.context, acknowledged))
         return found
 
     def send_again(self, now: float) -> None:
-        if self._again:
-            due = [sent for at, sent in self._again if at <= now]
-            self._again = [entry for entry in self._again if entry[0] > now]
-            for sent in due:
-                self._send(sent)
+        if self._to_retry:
+            due = [write for at, write in self._to_retry if at <= now]
+            self._to_retry = [entry for entry in self._to_retry if entry[0] > now]
+            for write in due:
+                self._send(write)
 
-    def _send(self, sent: _Sent[What]) -> None:
+    def _send(self, write: _Write[Context]) -> None:
         if self._is_wanted is not None:
-            wanted = [at for at, place in enumerate(sent.places) if self._is_wanted(sent.what, place)]
+            wanted = [at for at, index in enumerate(write.indexes) if self._is_wanted(write.context, index)]
             if not wanted:
                 return
-            sent = sent if len(wanted) == len(sent.places) else sent.only(wanted)
-        self._producer.send(sent.topic, sent.records, partial(self._hear, sent), sent.partition)
+            write = write if len(wanted) == len(write.indexes) else write.only(wanted)
+        self._producer.send(write.topic, write.records, partial(self._receive, write), write.partition)
 
-    def _hear(self, sent: _Sent[What], answers: list[Answer]) -> None:
-        self._answered.append((sent, answers))
-        self._heard()
+    def _receive(self, write: _Write[Context], answers: list[Answer]) -> None:
+        self._answered.append((write, answers))
+        self._on_answer()

@@ -22,19 +22,19 @@ def bound_address(bind: str, address: str) -> str:
 
     `bind` has comma-separated entries: "HOST" for all ports, or "PORT=HOST:PORT" for one port.
     """
-    called_host, _, called_port = address.rpartition(":")
-    host = called_host
+    advertised_host, _, advertised_port = address.rpartition(":")
+    host = advertised_host
     for part in filter(None, (each.strip() for each in bind.split(","))):
-        port, is_one_port, inner = part.partition("=")
+        port, is_one_port, local = part.partition("=")
         if not is_one_port:
             host = f"[{part}]" if ":" in part and not part.startswith("[") else part
             continue
-        inner_host, _, inner_port = inner.rpartition(":")
-        if not (port.isdecimal() and inner_host and _is_port(inner_port)):
+        local_host, _, local_port = local.rpartition(":")
+        if not (port.isdecimal() and local_host and _is_port(local_port)):
             raise SettingsError(f"--bind has {part!r}: expected HOST, or PORT=HOST:PORT as in 7001=0.0.0.0:17001")
-        if port == called_port:
-            return inner
-    return f"{host}:{called_port}"
+        if port == advertised_port:
+            return local
+    return f"{host}:{advertised_port}"
 
 
 def _is_port(text: str) -> bool:

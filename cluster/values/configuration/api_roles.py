@@ -23,7 +23,7 @@ class Role(IntEnum):
 
 
 # Calls that are not listed require OPERATE. SessionEnded needs no token, because the node verifies the report itself.
-NEEDED = {
+REQUIRED_ROLES = {
     "SessionEnded": Role.ANYONE,
     **dict.fromkeys(("Submit", "Reserve", "Cancel", "FreeUnique"), Role.SUBMIT),
     **dict.fromkeys(
@@ -42,7 +42,7 @@ class Caller:
 
 
 def needed_role(call: str) -> Role:
-    return NEEDED.get(call, Role.OPERATE)
+    return REQUIRED_ROLES.get(call, Role.OPERATE)
 
 
 def caller_of(token: str, callers: Sequence[Caller]) -> Caller | None:

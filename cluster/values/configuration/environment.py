@@ -11,18 +11,18 @@ from quorate.cluster.values.settings import NodeSettings
 PREFIX = "QUORATE_"
 KAFKA = "QUORATE_KAFKA_"  # followed by any Kafka client property
 HTTP = "QUORATE_HTTP_AUTHORIZATION_"  # followed by the name of a service
-OTHERS = ("API", "CA", "CACHE", "CERTIFICATE", "NAME", "NODE", "SLOTS", "TOKEN")
-OF_WORKERS = ("WORKERS_CA", "WORKERS_CERTIFICATE", "WORKERS_KEY", "WORKERS_TOKEN")
+OTHER_VARIABLES = ("API", "CA", "CACHE", "CERTIFICATE", "NAME", "NODE", "SLOTS", "TOKEN")
+WORKER_VARIABLES = ("WORKERS_CA", "WORKERS_CERTIFICATE", "WORKERS_KEY", "WORKERS_TOKEN")
 
 
 def without_effect(names: Iterable[str]) -> list[str]:
     """Return a warning for each name that is close to a known variable but is not one."""
     settings = [one.metadata.get("env", f"{PREFIX}{one.name.upper()}") for one in fields(NodeSettings)]
-    known = {*settings, *(f"{PREFIX}{name}" for name in (*OTHERS, *OF_WORKERS))}
-    sentences = []
+    known = {*settings, *(f"{PREFIX}{name}" for name in (*OTHER_VARIABLES, *WORKER_VARIABLES))}
+    warnings = []
     for name in sorted(names):
         if not name.startswith(PREFIX) or name in known or name.startswith((KAFKA, HTTP)):
             continue
         if near := get_close_matches(name, known, n=1, cutoff=0.85):
-            sentences.append(f"{name} has no effect: did you mean {near[0]}?")
-    return sentences
+            warnings.append(f"{name} has no effect: did you mean {near[0]}?")
+    return warnings

@@ -16,11 +16,13 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 ENVIRONMENT = "QUORATE_KAFKA_"
-PAGE = "see docs/operate/kafka.md"
+SEE_DOCS = "see docs/operate/kafka.md"
 NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z0-9_]+)*")
 # Kubernetes sets such variables in every container if there is a service named "quorate-kafka".
-OF_KUBERNETES = re.compile(r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)")
-SAME = {"sasl.mechanism": "sasl.mechanisms", "metadata.broker.list": "bootstrap.servers"}
+KUBERNETES_VARIABLE = re.compile(
+    r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)"
+)
+ALIASES = {"sasl.mechanism": "sasl.mechanisms", "metadata.broker.list": "bootstrap.servers"}
 IGNORED = (  # common in generated files, but only of use to Java clients or to members of a consumer group
     "key.serializer",
     "value.serializer",
@@ -95,10 +97,10 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
     return KafkaAccess.with_properties(addresses, found)
 
 
-def overlaid(properties: Mapping[str, str], winning: Mapping[str, str]) -> dict[str, str]:
-    """Merge properties. `winning` also overrides aliases and `.file` variants. Raises `SettingsError`."""
+def overlaid(properties: Mapping[str, str], overrides: Mapping[str, str]) -> dict[str, str]:
+    """Merge properties. `overrides` also overrides aliases and `.file` variants. Raises `SettingsError`."""
     merged = _translated(properties)
-    for name, value in _translated(winning).items():
+    for name, value in _translated(overrides).items():
         merged.pop(name.removesuffix(".file") if name.endswith(".file") else f"{name}.file", None)
         merged[name] = value
     return merged
@@ -112,7 +114,7 @@ def properties_of_environment(environment: Mapping[str, str]) -> dict[str, str]:
     found: dict[str, str] = {}
     for variable, value in environment.items():
         name = variable.removeprefix(ENVIRONMENT)
-        if name in (variable, "CONFIG") or not value or OF_KUBERNETES.fullmatch(name):
+        if name in (variable, "CONFIG") or not value or KUBERNETES_VARIABLE.fullmatch(name):
             continue
         found["log_level" if name == "LOG_LEVEL" else _checked_name(name.lower().replace("_", "."), variable)] = value
     return found
@@ -152,19 +154,19 @@ def read_properties_file(path: Path) -> dict[str, str]:
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each line with its number, skipping comments and joining lines that end in a backslash."""
-    begun, first = "", 0
+    pending, first = "", 0
     for number, raw in enumerate(re.split(r"\r\n|\n|\r", text), 1):
         line = raw.lstrip(" \t\f")
-        if not begun and (not line or line[0] in "#!"):
+        if not pending and (not line or line[0] in "#!"):
             continue
-        first = first if begun else number
+        first = first if pending else number
         if (len(line) - len(line.rstrip("\\"))) % 2:
-            begun += line[:-1]
+            pending += line[:-1]
             continue
-        yield first, begun + line
-        begun = ""
-    if begun:
-        yield first, begun
+        yield first, pending + line
+        pending = ""
+    if pending:
+        yield first, pending
 
 
 def _unescaped(text: str) -> str:
@@ -191,16 +193,16 @@ def _checked_name(name: str, where: str) -> str:
     raise SettingsError(f"{where} is not a property: expected a name such as sasl.username, and its value")
 
 
-def _translated(given: Mapping[str, str]) -> dict[str, str]:
+def _translated(properties: Mapping[str, str]) -> dict[str, str]:
     """Translate properties to librdkafka's names. Raises `SettingsError`."""
-    found = {SAME.get(name, name): value for name, value in given.items() if name not in IGNORED}
+    found = {ALIASES.get(name, name): value for name, value in properties.items() if name not in IGNORED}
     if found.get("ssl.endpoint.identification.algorithm") == "":
         found["ssl.endpoint.identification.algorithm"] = "none"  # Java disables it with an empty value
     login = found.pop("sasl.jaas.config", None)
     if login is not None:
         options = {name: _unquoted(value) for name, value in LOGIN.findall(login)}
         if not options.keys() & {"username", "clientId"}:
-            raise SettingsError(f"sasl.jaas.config names no user that Quorate can use: set sasl.username; {PAGE}")
+            raise SettingsError(f"sasl.jaas.config names no user that Quorate can use: set sasl.username; {SEE_DOCS}")
         if "clientId" in options:
             found.setdefault("sasl.oauthbearer.method", "oidc")
         found |= {LOGIN_NAMES[name]: value for name, value in options.items() if name in LOGIN_NAMES}
@@ -213,16 +215,16 @@ def _with_files_read(properties: Mapping[str, str]) -> Iterator[tuple[str, str]]
     Raises `SettingsError` without the file's name, because users sometimes give the password itself there.
     """
     for name, value in properties.items():
-        held = name.removesuffix(".file")
-        if held == name or name.startswith("sasl.oauthbearer.assertion."):  # the library reads these itself
+        base_name = name.removesuffix(".file")
+        if base_name == name or name.startswith("sasl.oauthbearer.assertion."):  # the library reads these itself
             yield name, value
             continue
-        if held in properties:
-            raise SettingsError(f"{held} and {name} were both given: use one")
+        if base_name in properties:
+            raise SettingsError(f"{base_name} and {name} were both given: use one")
         try:
             text = read_text_file(Path(value)).rstrip("\r\n").replace("\r\n", "\n")
         except UnreadableFile as error:
             raise SettingsError(f"the file named by {name} {error}") from None
         if not text:
             raise SettingsError(f"the file named by {name} is empty")
-        yield held, text
+        yield base_name, text

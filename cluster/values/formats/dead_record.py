@@ -117,12 +117,12 @@ def decode_dead(value: bytes) -> DeadRecord | Settlement:
     return DeadRecord(reason="the dead record cannot be read", value=value)
 
 
-def read_attempts(told: Any) -> tuple[Attempt, ...]:
-    """Return the elements of `told` that have the form `[attempt, at_ms, node, error]`."""
-    if not isinstance(told, list):
+def read_attempts(rows: Any) -> tuple[Attempt, ...]:
+    """Return the elements of `rows` that have the form `[attempt, at_ms, node, error]`."""
+    if not isinstance(rows, list):
         return ()
     return tuple(
         Attempt(*one)
-        for one in told
+        for one in rows
         if isinstance(one, list) and [type(field) for field in one] == [int, int, str, str]
     )

@@ -80,9 +80,9 @@ class HistoryBlock:
     def runs(self) -> list[EndedRun]:
         """Decode the runs, in the order in which they ended. Raises `RecordError`."""
         try:
-            opened = zlib.decompressobj()
+            inflater = zlib.decompressobj()
             keys, handlers, kind_names, kinds, states, attempts, submitted, ended, run_ms, errors, again = (
-                msgpack.unpackb(opened.decompress(self.columns, COLUMNS_BYTES_MAX), strict_map_key=False)
+                msgpack.unpackb(inflater.decompress(self.columns, COLUMNS_BYTES_MAX), strict_map_key=False)
             )
             ended_ms = list(accumulate(ended))
             rows = zip(
@@ -105,8 +105,8 @@ class HistoryBlock:
             raise RecordError(f"a record of the history is damaged: {type(error).__name__}") from error
         return runs
 
-    def _column(self, told: int | list[int]) -> list[int]:
-        return [told] * self.count if isinstance(told, int) else told
+    def _column(self, column: int | list[int]) -> list[int]:
+        return [column] * self.count if isinstance(column, int) else column
 
 
 def encode_blocks(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> Iterator[bytes]:
@@ -132,14 +132,14 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
         waits = [max(0, wait) for wait in waits]
     columns = (
         _differences(keys),
-        _places(handlers, handler_names),
+        _indexes(handlers, handler_names),
         kind_names,
-        _places(kinds, kind_names),
-        _places(states, state_names),
-        _short(attempts),
+        _indexes(kinds, kind_names),
+        _indexes(states, state_names),
+        _collapse_constant(attempts),
         waits,
         _differences(ended),
-        _short(run_ms),
+        _collapse_constant(run_ms),
         {at: error for at, error in enumerate(errors) if error} if any(errors) else {},
         {at: again_ms - ended[at] for at, again_ms in enumerate(again) if again_ms} if any(again) else {},
     )
@@ -192,13 +192,13 @@ def _differences(numbers: Sequence[int]) -> list[int]:
     return [numbers[0], *map(sub, numbers[1:], numbers)]
 
 
-def _places(values: Sequence[str], names: Sequence[str]) -> int | list[int]:
+def _indexes(values: Sequence[str], names: Sequence[str]) -> int | list[int]:
     """Return the index of each value in `names`, or just 0 if there is only one name."""
     if len(names) == 1:
         return 0
-    places = {name: at for at, name in enumerate(names)}
-    return list(map(places.__getitem__, values))
+    indexes = {name: at for at, name in enumerate(names)}
+    return list(map(indexes.__getitem__, values))
 
 
-def _short(numbers: Sequence[int]) -> int | Sequence[int]:
+def _collapse_constant(numbers: Sequence[int]) -> int | Sequence[int]:
     return numbers[0] if len(set(numbers)) == 1 else numbers

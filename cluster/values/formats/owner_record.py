@@ -67,7 +67,7 @@ def encode_owner(
 def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
     """Return the owner according to these offsets and values, in order, or None if the topics have no owner."""
     owner: Owner | None = None
-    for place, value in records:
+    for offset, value in records:
         try:
             fields = msgpack.unpackb(value)
         except Exception:  # msgpack raises several unrelated classes
@@ -76,7 +76,7 @@ def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
             case {"cluster": str(cluster), "node": str(node), "at_ms": int(at_ms), "after": int(after)} if after == (
                 NOBODY if owner is None else owner.place
             ):
-                owner = _with_details(Owner(cluster, node, at_ms, place), fields, owner)
+                owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
     return owner
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.engine.dispatch.rereads import OVERDRAFT
+from quorate.cluster.engine.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
 from quorate.cluster.values.errors import Exhausted
@@ -139,7 +139,7 @@ def test_a_backlog_larger_than_the_cache_delays_nothing_and_is_read_again(cluste
     backlog = cluster.submit("bulk", 96, payload=PAYLOAD)
     cluster.await_backlog(len(backlog))
     cluster.finish(cluster.submit("mail", PROBES))
-    assert max(cluster.counted("cached_bytes")) <= OVERDRAFT * (CACHE_MB << 20)
+    assert max(cluster.counted("cached_bytes")) <= CACHE_OVERSHOOT * (CACHE_MB << 20)
     assert cluster.starts(backlog) == []
     cluster.client.resume("handler:bulk")
     cluster.finish(backlog)
