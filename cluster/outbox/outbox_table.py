@@ -139,7 +139,7 @@ class RowUpdate(NamedTuple):
 def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, after: str = "") -> dict[str, Any]:
     """Return the parameters of `OutboxTable.insert`.
 
-    `index` is the task's index within its call, and `random_bits` is 48 random bits per call. The row's ID sorts after the
+    `index` is the task's position in its call, and `random_bits` has 48 bits per call. The row's ID sorts after the
     ID `after`, even if another machine with a faster clock wrote that. Raises `Refused` for errors that can be detected
     without a node, while the caller can still handle them.
     """
