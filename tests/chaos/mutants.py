@@ -15,7 +15,7 @@ PACKAGES = ("cluster", "consensus", "executor", "quorate")
 
 
 class NotThere(Exception):
-    """The text that a mutant changes does not stand in the source, or stands there more than once."""
+    """The text that a mutant replaces does not occur exactly once in the source."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,14 +35,14 @@ class Edit:
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """`faults`: those that its break needs, as for `quorate chaos --faults`; none: any."""
+    """A defect. `faults` is the `quorate chaos --faults` value that exposes it; empty means all faults."""
 
     edits: tuple[Edit, ...]
     faults: str = ""
 
 
 def copy_source(target: Path, edits: tuple[Edit, ...]) -> None:
-    """What a program imports as `quorate`, with these changes. Raises `NotThere`."""
+    """Copy the source packages to `target` and apply the edits. Raises `NotThere`."""
     for package in PACKAGES:
         shutil.copytree(
             ROOT / package,

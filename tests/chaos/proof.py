@@ -47,7 +47,7 @@ def main() -> int:
 
 
 def hunt(mutant: Mutant, first: int, runs: int, minutes: float) -> str | None:
-    """-> the end of its row in the table; None: no run has found it."""
+    """Return the last two cells of the mutant's table row, or None if no run detected it."""
     for tried, seed in enumerate(range(first, first + runs), 1):
         if broken := play(mutant.edits, seed, minutes, mutant.faults):
             if play((), seed, minutes, mutant.faults):
@@ -59,11 +59,11 @@ def hunt(mutant: Mutant, first: int, runs: int, minutes: float) -> str | None:
 
 @cache
 def play(edits: tuple[Edit, ...], seed: int, minutes: float, faults: str) -> tuple[str, ...]:
-    """-> the promises that this run broke."""
+    """Run `quorate chaos` with these edits and return the violated invariants."""
     with tempfile.TemporaryDirectory(prefix="quorate-mutant-") as folder:
         copy_source(Path(folder), edits)
         chaos = [sys.executable, "-m", "quorate.cluster.cli.main", "chaos", "--json"]
-        keep = ["--keep", f"{folder}/story"] if edits else []  # else a broken run leaves its folder
+        keep = ["--keep", f"{folder}/story"] if edits else []  # otherwise a failed run leaves its folder behind
         ended = subprocess.run(
             [*chaos, "--seed", str(seed), "--minutes", str(minutes), "--faults", faults, *keep],
             cwd=folder,
@@ -85,7 +85,7 @@ def play(edits: tuple[Edit, ...], seed: int, minutes: float, faults: str) -> tup
 
 
 def write_row(name: str, row: str, page: Path = PAGE) -> None:
-    """Into the table. The other rows stay, but for those of mutants that are no more."""
+    """Update one row of the table, and remove the rows of mutants that no longer exist."""
     before, _, rest = page.read_text(encoding="utf-8").partition(BEGIN)
     table, _, after = rest.partition(END)
     known = {

@@ -1,4 +1,4 @@
-"""Nodes, workers and the broker are killed under load: every task that was accepted is executed, none is lost."""
+"""Nodes and workers are killed under load, and every accepted task must still be executed."""
 
 from __future__ import annotations
 
@@ -94,7 +94,8 @@ class Gates:
         self._pipes: dict[int, int] = {}
         for pid in pids:
             os.mkfifo(folder / str(pid))
-            self._pipes[pid] = os.open(folder / str(pid), os.O_RDWR)  # never without a writer: no worker sees its end
+            # Also open for writing, so that no worker sees EOF.
+            self._pipes[pid] = os.open(folder / str(pid), os.O_RDWR)
 
     def let_pass(self, pid: int, tasks: int) -> None:
         os.write(self._pipes[pid], b"." * tasks)  # a pipe holds 64 KiB
@@ -112,12 +113,12 @@ def leader_of(client: Client) -> NodeView:
 
 
 def await_executed(client: Client, keys: list[int], share: float) -> None:
-    """Until this share of `keys` is executed; bounded by the test's own time limit."""
+    """Wait until this fraction of `keys` is executed."""
     client.wait(keys[: int(len(keys) * share)], timeout_s=60)
 
 
 def await_silence(client: Client, node: NodeView, timeout_s: float = 30.0) -> None:
-    """Until this node answers no application any more: the first thing that it does when it is told to end."""
+    """Wait until the node stops serving its API, which is its first step in a shutdown."""
     deadline = time.monotonic() + timeout_s
     while node.name in {view.name for view in client.nodes()}:
         assert time.monotonic() < deadline, f"{node.name} still answers after {timeout_s:g} s"
@@ -148,7 +149,7 @@ def test_the_leader_is_killed_under_load_and_nothing_is_lost(
 
 
 def await_waiting_work(client: Client, timeout_s: float = 30.0) -> NodeView:
-    """The node with the most tasks that no worker has yet, as soon as one has any."""
+    """Wait until a node has queued tasks, and return the node with the most."""
     deadline = time.monotonic() + timeout_s
     while time.monotonic() < deadline:
         fullest = max(client.nodes(), key=waiting_tasks)

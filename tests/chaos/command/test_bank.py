@@ -1,4 +1,4 @@
-"""The accounts of `quorate chaos`, in a file and on a real PostgreSQL: transfers count, and nothing stays on the server."""
+"""Tests of the bank accounts that `quorate chaos` uses as its exactly-once workload, in SQLite and PostgreSQL."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture(params=["file", "postgres"])
 def database(request: pytest.FixtureRequest) -> str:
-    """The URL; empty: a file."""
+    """Return the database URL, or an empty string for SQLite."""
     if request.param == "file":
         return ""
     server: PostgresServer = request.getfixturevalue("postgres_server")
@@ -31,7 +31,7 @@ def schemas(database: str) -> list[tuple[str]]:
         return connection.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'quorate_chaos%'").fetchall()
 
 
-def test_a_committed_transfer_counts_and_the_tables_go(database: str, tmp_path: Path) -> None:
+def test_only_committed_transfers_count_and_the_tables_are_dropped(database: str, tmp_path: Path) -> None:
     done = Transfer(number=1, key=1 << 40, at_s=12.5, source=7, target=2, cents=30)
     with open_bank(tmp_path / "accounts.sqlite", database) as bank:
         with closing(connect(bank)) as connection:
@@ -49,7 +49,7 @@ def test_a_committed_transfer_counts_and_the_tables_go(database: str, tmp_path: 
 @pytest.mark.parametrize(
     "url", ["mysql://ann:hush@db/shop", "postgresql://ann:hush@127.0.0.1:1/shop", "postgresql://ann:hush@[/shop"]
 )
-def test_a_server_that_cannot_be_used_is_said_without_its_password(url: str, tmp_path: Path) -> None:
+def test_an_unusable_server_is_reported_without_its_password(url: str, tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="--database") as refused, open_bank(tmp_path / "none", url):
         pass
     assert "hush" not in str(refused.value)

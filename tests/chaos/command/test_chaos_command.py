@@ -1,4 +1,4 @@
-"""`quorate chaos` on a real cluster: two faults in ten seconds, and every promise is judged as kept."""
+"""End-to-end tests of `quorate chaos`: a ten-second run with two faults must violate no invariant."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.integration.checks.postgres_server import PostgresServer
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
 
-SEED = 35045  # cuts the leader from its peers while the members change, and then kills a majority
+SEED = 35045  # isolates the leader during a membership change, then kills a quorum
 OWN = '''
 from quorate import handler
 
@@ -37,33 +37,33 @@ def run_chaos(folder: Path, *options: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=200, check=False)
 
 
-def test_a_short_run_keeps_every_promise_and_leaves_its_story(kafka_parts: None, tmp_path: Path) -> None:
-    # Given a handler of the user's, half of whose tasks end dead
+def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None, tmp_path: Path) -> None:
+    # Given a user's handler that fails permanently for half of its tasks
     (tmp_path / "own_tasks.py").write_text(OWN)
     (tmp_path / "node.toml").write_text('log = "json"\nsync = "interval"\n')
-    story = tmp_path / "story"
+    kept = tmp_path / "story"
 
-    # When a plan with two faults is played
-    own = ["--handlers", "own_tasks", "--config", "node.toml", "--witness", "halved", "--keep", str(story)]
+    # When a plan with two faults runs
+    own = ["--handlers", "own_tasks", "--config", "node.toml", "--witness", "halved", "--keep", str(kept)]
     ended = run_chaos(tmp_path, *own)
 
-    # Then each promise was kept under all of them, and the dead are the user's
+    # Then all invariants hold, and the dead tasks are those of the user's handler
     assert ended.returncode == 0, ended.stdout + ended.stderr
-    verdict = json.loads(ended.stdout)
-    assert (verdict["kept"], verdict["broken"], sum(verdict["faults"].values())) == (True, {}, 2)
-    assert verdict["maintenance"] == {"a member is removed and added again": 1}
-    assert verdict["offset_samples"] > 0
-    assert verdict["released_backlog"] > 2000
-    assert verdict["submits"]["special"] > 0
+    report = json.loads(ended.stdout)
+    assert (report["kept"], report["broken"], sum(report["faults"].values())) == (True, {}, 2)
+    assert report["maintenance"] == {"a member is removed and added again": 1}
+    assert report["offset_samples"] > 0
+    assert report["released_backlog"] > 2000
+    assert report["submits"]["special"] > 0
     assert "because the test uses its own cluster: log" in ended.stderr
-    submits = [json.loads(line) for line in (story / "submits.jsonl").read_text().splitlines()]
+    submits = [json.loads(line) for line in (kept / "submits.jsonl").read_text().splitlines()]
     odd = sum(one["work"] == "yours" and one["number"] % 2 for one in submits)
-    assert 0 < odd <= verdict["tasks"]["dead"] <= odd + verdict["submits"]["at-most-once"]
-    assert {path.name for path in story.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
+    assert 0 < odd <= report["tasks"]["dead"] <= odd + report["submits"]["at-most-once"]
+    assert {path.name for path in kept.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
 
 
 @pytest.mark.slow
-def test_the_accounts_may_stand_on_a_server(
+def test_the_accounts_can_be_stored_in_postgresql(
     kafka_parts: None,
     postgres_server: PostgresServer,  # noqa: F811
     tmp_path: Path,

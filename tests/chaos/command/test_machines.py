@@ -1,4 +1,4 @@
-"""The clocks that `quorate chaos` gives to nodes: set while a process runs, for it and its children, and only the wall clock."""
+"""Tests of the simulated wall clocks and disk faults that `quorate chaos` injects into node processes."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ def test_a_clock_is_set_while_its_process_runs(tmp_path: Path) -> None:
     # Given another sitecustomize, which must be found as well
     (tmp_path / "sitecustomize.py").write_text("import sys; print('found', file=sys.stderr)")
     machines = Machines(tmp_path / "machines", ["node1", "node2"])
-    given = {**os.environ, **machines.environment("node1")}
-    given["PYTHONPATH"] += f"{os.pathsep}{tmp_path}"
+    environment = {**os.environ, **machines.environment("node1")}
+    environment["PYTHONPATH"] += f"{os.pathsep}{tmp_path}"
     with subprocess.Popen(
         [sys.executable, "-c", PROGRAM],
-        env=given,
+        env=environment,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -108,7 +108,7 @@ def test_a_full_disk_has_room_for_what_was_removed(tmp_path: Path) -> None:
         assert ask("write 5 10") == "5"
         machines.set_disk("node1", is_full=True)
         assert ask("write 5 15") == "ENOSPC"
-        assert ask("write 15 0") == "15"  # what is there can be written again
+        assert ask("write 15 0") == "15"  # existing bytes can be overwritten
         assert ask("remove") == "None"
         assert ask("write 12 15") == "10"
         assert ask("write 2 25") == "ENOSPC"

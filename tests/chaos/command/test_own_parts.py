@@ -1,4 +1,4 @@
-"""What a user brings to `quorate chaos`: a module with a handler, and the file of settings of real nodes."""
+"""Tests of how `quorate chaos` loads a user's own handler module and node settings file."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("module", "name", "said"),
+    ("module", "name", "message"),
     [
         ("nowhere", "chaos_append", "'nowhere' cannot be loaded"),
         (HANDLERS, "", "choose one with --task: chaos_append, "),
@@ -33,12 +33,12 @@ def test_a_check_is_no_second_handler(tmp_path, monkeypatch):
         ("json", "", "no handler"),
     ],
 )
-def test_a_handler_is_never_guessed(module, name, said):
-    with pytest.raises(SettingsError, match=said):
+def test_a_handler_is_never_guessed(module, name, message):
+    with pytest.raises(SettingsError, match=message):
         load_user_handler(module, name)
 
 
-def test_of_real_settings_nothing_is_taken_that_leads_to_the_real_cluster(tmp_path):
+def test_settings_that_point_to_the_real_cluster_are_ignored(tmp_path):
     file = tmp_path / "node.toml"
     file.write_text(
         'peers = ["real:7000"]\ndata-dir = "/real"\ninsecure = true\nsync = "interval"\nworkers = 3\n'
@@ -51,10 +51,10 @@ def test_of_real_settings_nothing_is_taken_that_leads_to_the_real_cluster(tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "message"),
     [("workers = 1.5", "a whole number"), ('sync = "never"', "always, interval"), ("snyc = 1", "unknown setting")],
 )
-def test_a_wrong_setting_is_named_before_anything_starts(tmp_path, line, said):
+def test_a_wrong_setting_is_named_before_anything_starts(tmp_path, line, message):
     (tmp_path / "node.toml").write_text(line)
-    with pytest.raises(SettingsError, match=said):
+    with pytest.raises(SettingsError, match=message):
         load_user_settings(tmp_path / "node.toml")

@@ -1,4 +1,4 @@
-"""Which nodes a chaos run starts again while it waits for its cluster, and when it strikes no more."""
+"""Tests of which nodes a chaos run restarts while it waits for the cluster, and when it stops injecting faults."""
 
 import time
 
@@ -14,8 +14,8 @@ from quorate.cluster.local.local_cluster import LocalCluster
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
 
 
-def test_a_node_that_ends_late_of_its_lack_of_memory_is_started_again_and_no_other(kafka, topic_prefix, tmp_path):
-    """In seed 70173 it ended two faults later, while a rolling restart waited for it."""
+def test_only_a_node_that_had_a_memory_limit_is_restarted(kafka, topic_prefix, tmp_path):
+    """In seed 70173, the node died two faults later, while a rolling restart was waiting for it."""
     cluster = LocalCluster(tmp_path, 1, kafka=kafka, prefix=topic_prefix)
     cluster.up()
     sandbox = Sandbox(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
@@ -33,8 +33,8 @@ def test_a_node_that_ends_late_of_its_lack_of_memory_is_started_again_and_no_oth
         cluster.down()
 
 
-def test_no_fault_follows_a_maintenance_that_left_another_group(kafka, topic_prefix, tmp_path):
-    """Seed 985417 went on with a group of one, and wiped its disk."""
+def test_faults_stop_when_maintenance_leaves_the_wrong_members(kafka, topic_prefix, tmp_path):
+    """Seed 985417 continued with a group of one node, and wiped its disk."""
     orders = (RunConfig(seed=seed, length_s=15.0, only=("kill a worker",)) for seed in range(100))
     run_config = next(one for one in orders if one.plan()[0].maintenance is Maintenance.MEMBERS and len(one.plan()) > 1)
     cluster = LocalCluster(tmp_path, 3, kafka=kafka, prefix=topic_prefix, workers=1)

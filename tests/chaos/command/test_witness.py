@@ -1,4 +1,4 @@
-"""What `quorate chaos --witness` reads, from each kind of place, and that a wrong place is said before anything starts."""
+"""Tests of `quorate chaos --witness`, which reads task effects from a file, a database column or a URL."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.integration
 EFFECTS = [7, 3, 7]
 
 
-def test_a_file_counts_from_where_it_was(tmp_path: Path) -> None:
+def test_only_new_lines_of_a_file_count(tmp_path: Path) -> None:
     file = tmp_path / "sent"
     assert Witness(str(file)).effects() == {}
     file.write_text("7\n3\n")
@@ -40,7 +40,7 @@ def test_a_column_of_a_table(tmp_path: Path) -> None:
 
 @pytest.fixture
 def service() -> Iterator[tuple[str, list[int]]]:
-    """Its URL, and the numbers that it answers."""
+    """Yield the URL of an HTTP service, and the list of numbers that it returns."""
     sent: list[int] = []
 
     class Sent(BaseHTTPRequestHandler):
@@ -60,7 +60,7 @@ def service() -> Iterator[tuple[str, list[int]]]:
         thread.join()
 
 
-def test_what_a_service_answers(service: tuple[str, list[int]]) -> None:
+def test_effects_are_read_from_a_url(service: tuple[str, list[int]]) -> None:
     url, sent = service
     witness = Witness(url)
     sent += EFFECTS
@@ -68,7 +68,7 @@ def test_what_a_service_answers(service: tuple[str, list[int]]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("place", "said"),
+    ("source", "message"),
     [
         ("sqlite:///srv/shop.db", "names no column"),
         ("sqlite:///nowhere/shop.db#mails.number", "cannot be read"),
@@ -76,7 +76,7 @@ def test_what_a_service_answers(service: tuple[str, list[int]]) -> None:
         (__file__, "must be the sequence number of a submit"),
     ],
 )
-def test_a_place_that_cannot_be_read_is_said_at_once(place: str, said: str) -> None:
-    with pytest.raises(SettingsError, match=said) as refused:
-        Witness(place)
+def test_an_unreadable_source_is_reported_immediately(source: str, message: str) -> None:
+    with pytest.raises(SettingsError, match=message) as refused:
+        Witness(source)
     assert "hush" not in str(refused.value)

@@ -1,9 +1,8 @@
-"""A storm of faults from a seed: a plan (pure), and the driver that carries it out on real processes and a real network.
+"""Seeded fault plans for real `KeyService` processes, and the driver that applies them.
 
-A fault has a beginning and an end; faults overlap as they come. What a process or a link must suffer at a moment follows from all
-faults that are active then: a node is down if any kills it, stopped if any pauses it, a link is cut if any cuts it. So
-the driver only compares what should be with what is, and healing is the state without faults. Signals go to processes that the test
-started, by their id.
+Faults have a start and an end, and may overlap. The desired state follows from the active faults: a node is down if any
+fault kills it, and a link is cut if any fault cuts it. The driver reconciles the actual state with the desired one, so
+healing is simply the state without faults.
 """
 
 from __future__ import annotations
@@ -18,14 +17,14 @@ from typing import Final, Protocol
 
 from quorate.cluster.chaos.injection.proxy import PASS, Pair, Proxy, Rule
 
-LEADER: Final = -1  # as a place: whoever leads when the fault begins
+LEADER: Final = -1  # as a node index: the leader at the time the fault starts
 PAUSE_S: Final = (0.2, 60.0)
 DOWN_S: Final = (0.1, 3.0)
 CUT_S: Final = (0.3, 4.0)
 
 
 class Node(Protocol):
-    """A process that faults may hit. Each method returns at once or when the process is in that state; all are idempotent."""
+    """A process that faults can affect. The methods are idempotent."""
 
     def kill(self) -> None: ...
     def start(self) -> None: ...
@@ -37,45 +36,45 @@ class Node(Protocol):
 class Kill:
     """SIGKILL, and a start when the fault ends."""
 
-    places: tuple[int, ...]
+    node_indexes: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
     """SIGSTOP, and SIGCONT when the fault ends."""
 
-    place: int
+    node_index: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Isolate:
-    """Nothing comes to the node (`inward`), nothing leaves it (`outward`), or both."""
+    """Cut the node's incoming traffic (`inward`), its outgoing traffic (`outward`), or both."""
 
-    place: int
+    node_index: int
     inward: bool = True
     outward: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Split:
-    """The network falls apart into `places` and the rest."""
+    """Partition the network into `node_indexes` and the other nodes."""
 
-    places: tuple[int, ...]
+    node_indexes: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Slow:
-    """Everything that the node sends and receives is late."""
+    """Delay all traffic to and from the node."""
 
-    place: int
+    node_index: int
     rule: Rule
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reset:
-    """Its connections end with a TCP reset, once."""
+    """Reset the node's TCP connections once."""
 
-    place: int
+    node_index: int
 
 
 Fault = Kill | Pause | Isolate | Split | Slow | Reset
@@ -99,12 +98,12 @@ class Kind(enum.Enum):
     RESET = "reset"
 
 
-# a plan deals from this deck, shuffled anew each time, so that a short storm has all kinds too
+# Fault kinds are drawn from this deck without replacement, so that even a short plan has every kind.
 DECK = (Kind.KILL, Kind.KILL, Kind.PAUSE, Kind.PAUSE, Kind.ISOLATE, Kind.ISOLATE, *Kind)
 
 
 def plan(seed: int, *, nodes: int, duration_s: float, every_s: float = 1.2, pause_s_max: float = 4.0) -> list[Planned]:
-    """One fault per `every_s` on the average; all have ended after `duration_s`. Half of the faults are for the leader."""
+    """Plan one fault per `every_s` on average, all ending within `duration_s`. Half of them target the leader."""
     rng = random.Random(seed)
     planned: list[Planned] = []
     deck: list[Kind] = []
@@ -118,35 +117,38 @@ def plan(seed: int, *, nodes: int, duration_s: float, every_s: float = 1.2, paus
 
 
 def _draw(kind: Kind, rng: random.Random, nodes: int, pause_s_max: float) -> tuple[Fault, float]:
-    place = LEADER if rng.random() < 0.5 else rng.randrange(nodes)
+    node_index = LEADER if rng.random() < 0.5 else rng.randrange(nodes)
     match kind:
         case Kind.KILL:
-            return Kill(places=(place,)), rng.uniform(*DOWN_S)
+            return Kill(node_indexes=(node_index,)), rng.uniform(*DOWN_S)
         case Kind.KILL_MAJORITY:
-            return Kill(places=tuple(rng.sample(range(nodes), nodes // 2 + 1))), rng.uniform(*DOWN_S)
+            return Kill(node_indexes=tuple(rng.sample(range(nodes), nodes // 2 + 1))), rng.uniform(*DOWN_S)
         case Kind.KILL_ALL:
-            return Kill(places=tuple(range(nodes))), rng.uniform(*DOWN_S)
+            return Kill(node_indexes=tuple(range(nodes))), rng.uniform(*DOWN_S)
         case Kind.PAUSE:
-            # as many between 0.2 and 1 s, about an election, as between 1 and 5 s, about a lease
-            return Pause(place=place), min(pause_s_max, PAUSE_S[0] * (PAUSE_S[1] / PAUSE_S[0]) ** rng.random())
+            # Log-uniform, so pauses as long as an election (0.2 to 1 s) are as common as those as long as a lease (1 to
+            # 5 s).
+            return Pause(node_index=node_index), min(
+                pause_s_max, PAUSE_S[0] * (PAUSE_S[1] / PAUSE_S[0]) ** rng.random()
+            )
         case Kind.ISOLATE:
             inward, outward = rng.choice([(True, True), (True, False), (False, True)])
-            return Isolate(place=place, inward=inward, outward=outward), rng.uniform(*CUT_S)
+            return Isolate(node_index=node_index, inward=inward, outward=outward), rng.uniform(*CUT_S)
         case Kind.SPLIT:
-            return Split(places=tuple(rng.sample(range(nodes), nodes // 2))), rng.uniform(*CUT_S)
+            return Split(node_indexes=tuple(rng.sample(range(nodes), nodes // 2))), rng.uniform(*CUT_S)
         case Kind.SLOW:
             rule = Rule(
                 delay_s=rng.choice([0.02, 0.1, 0.3]),
                 jitter_s=rng.choice([0.0, 0.1]),
                 bandwidth_bytes_s=rng.choice([None, 200_000]),
             )
-            return Slow(place=place, rule=rule), rng.uniform(*CUT_S)
+            return Slow(node_index=node_index, rule=rule), rng.uniform(*CUT_S)
         case Kind.RESET:
-            return Reset(place=place), 0.0
+            return Reset(node_index=node_index), 0.0
 
 
 def rules_of(faults: Iterable[Fault], nodes: Sequence[str]) -> dict[Pair, Rule]:
-    """The rule of every directed pair while these faults, all of known place, are active together."""
+    """Return the proxy rule of every directed pair under these faults. LEADER must already be resolved."""
     active = list(faults)
     return {(a, b): _rule(active, nodes.index(a), nodes.index(b)) for a in nodes for b in nodes if a != b}
 
@@ -155,13 +157,13 @@ def _rule(faults: Sequence[Fault], sender: int, receiver: int) -> Rule:
     rule = PASS
     for fault in faults:
         match fault:
-            case Isolate(place=place, inward=inward, outward=outward):
-                if (place == receiver and inward) or (place == sender and outward):
+            case Isolate(node_index=node_index, inward=inward, outward=outward):
+                if (node_index == receiver and inward) or (node_index == sender and outward):
                     return Rule(cut=True)
-            case Split(places=places):
-                if (sender in places) != (receiver in places):
+            case Split(node_indexes=node_indexes):
+                if (sender in node_indexes) != (receiver in node_indexes):
                     return Rule(cut=True)
-            case Slow(place=place, rule=slow) if place in (sender, receiver):
+            case Slow(node_index=node_index, rule=slow) if node_index in (sender, receiver):
                 rule = slow
             case _:
                 pass
@@ -170,7 +172,7 @@ def _rule(faults: Sequence[Fault], sender: int, receiver: int) -> Rule:
 
 @dataclass(slots=True, kw_only=True)
 class FaultDriver:
-    """`addresses[place]` is the id of `nodes[place]`. `leader()` is its place now, or None. `log` tells what was done, when."""
+    """Applies a plan. `addresses` parallels `nodes`, `leader()` returns an index or None, and `log` records the faults."""
 
     nodes: Sequence[Node]
     addresses: Sequence[str]
@@ -182,7 +184,7 @@ class FaultDriver:
     _rules: dict[Pair, Rule] = field(default_factory=dict)
 
     def run(self, faults: Sequence[Planned], *, stop: threading.Event | None = None) -> None:
-        """Carries out the plan and heals; returns early when `stop` is set. Whatever happens, no node stays paused or down."""
+        """Apply the plan, or its start if `stop` is set early. Always heals the group before returning."""
         stop = stop or threading.Event()
         began = time.monotonic()
         waiting = sorted(faults, key=lambda planned: planned.at_s, reverse=True)
@@ -192,55 +194,59 @@ class FaultDriver:
                 now_s = time.monotonic() - began
                 while waiting and waiting[-1].at_s <= now_s:
                     planned = waiting.pop()
-                    active.append((planned.at_s + planned.lasts_s, self._placed(planned.fault)))
+                    active.append((planned.at_s + planned.lasts_s, self._resolve_leader(planned.fault)))
                     self.log.append(f"{now_s:7.3f} s, for {planned.lasts_s:.3f} s: {active[-1][1]}")
-                    self._strike(active[-1][1])
+                    self._start(active[-1][1])
                 active = [one for one in active if one[0] > now_s]
-                self._make_so([fault for _, fault in active])
+                self._reconcile([fault for _, fault in active])
                 moments = [end for end, _ in active] + [planned.at_s for planned in waiting[-1:]]
                 if moments:
                     stop.wait(max(0.0, min(moments) - (time.monotonic() - began)))
         finally:
             self.log.append(f"{time.monotonic() - began:7.3f} s: healed")
-            self._make_so([])
+            self._reconcile([])
 
-    def _placed(self, fault: Fault) -> Fault:
-        """The same fault with the leader of this moment, or the first node when nobody leads."""
+    def _resolve_leader(self, fault: Fault) -> Fault:
+        """Replace LEADER with the current leader, or with the first node if there is none."""
         leader = self.leader() or 0
         match fault:
-            case Kill(places=places):
-                return Kill(places=tuple(leader if place == LEADER else place for place in places))
-            case Pause(place=place):
-                return Pause(place=leader if place == LEADER else place)
-            case Isolate(place=place, inward=inward, outward=outward):
-                return Isolate(place=leader if place == LEADER else place, inward=inward, outward=outward)
-            case Slow(place=place, rule=rule):
-                return Slow(place=leader if place == LEADER else place, rule=rule)
-            case Reset(place=place):
-                return Reset(place=leader if place == LEADER else place)
+            case Kill(node_indexes=node_indexes):
+                return Kill(
+                    node_indexes=tuple(leader if node_index == LEADER else node_index for node_index in node_indexes)
+                )
+            case Pause(node_index=node_index):
+                return Pause(node_index=leader if node_index == LEADER else node_index)
+            case Isolate(node_index=node_index, inward=inward, outward=outward):
+                return Isolate(
+                    node_index=leader if node_index == LEADER else node_index, inward=inward, outward=outward
+                )
+            case Slow(node_index=node_index, rule=rule):
+                return Slow(node_index=leader if node_index == LEADER else node_index, rule=rule)
+            case Reset(node_index=node_index):
+                return Reset(node_index=leader if node_index == LEADER else node_index)
             case Split():
                 return fault
 
-    def _strike(self, fault: Fault) -> None:
-        """What happens once, at the beginning."""
+    def _start(self, fault: Fault) -> None:
+        """Apply the one-time effect of a fault that is starting."""
         if isinstance(fault, Reset):
             for other in self.addresses:
-                self.proxy.reset(self.addresses[fault.place], other)
+                self.proxy.reset(self.addresses[fault.node_index], other)
 
-    def _make_so(self, faults: Sequence[Fault]) -> None:
+    def _reconcile(self, faults: Sequence[Fault]) -> None:
         rules = rules_of(faults, self.addresses)
         changed = {pair: rule for pair, rule in rules.items() if self._rules.get(pair, PASS) != rule}
         if changed:
             self.proxy.set_rules(changed)
         self._rules = rules
-        down = {place for fault in faults if isinstance(fault, Kill) for place in fault.places}
-        paused = {fault.place for fault in faults if isinstance(fault, Pause)} - down
+        down = {node_index for fault in faults if isinstance(fault, Kill) for node_index in fault.node_indexes}
+        paused = {fault.node_index for fault in faults if isinstance(fault, Pause)} - down
         self._apply(self._paused - paused - down, lambda node: node.resume())
         self._apply(down - self._down, lambda node: node.kill())
         self._apply(self._down - down, lambda node: node.start())
         self._apply(paused - self._paused, lambda node: node.pause())
         self._down, self._paused = down, paused
 
-    def _apply(self, places: Iterable[int], act: Callable[[Node], None]) -> None:
-        for place in sorted(places):
-            act(self.nodes[place])
+    def _apply(self, node_indexes: Iterable[int], act: Callable[[Node], None]) -> None:
+        for node_index in sorted(node_indexes):
+            act(self.nodes[node_index])

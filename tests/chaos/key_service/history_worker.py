@@ -1,12 +1,12 @@
-"""One `KeyService` and its callers in a process of its own; every call is recorded, every run is told to the witness.
+"""A process that runs one `KeyService` with several calling threads, and records every call for the history tests.
 
-`history_worker.py SETTINGS`, one object of JSON: see `Settings`. Commands, lines of JSON on stdin: ["load", first_key, began_ns],
-["stop"], ["probe", timeout_s], ["call", operation, arguments, timeout_s], ["hash"]. It says ["leading", term] and ["following"] when
-that changes.
+Usage: `history_worker.py SETTINGS`, where SETTINGS is a `Settings` as JSON. It reads JSON commands from stdin (see
+`Worker.handle`), and prints ["leading", term] or ["following"] when its role changes.
 
-The callers do what nodes do: claim a key, run it, mark it, or fail, or withdraw, or die with it; some keys are run without a claim.
-All processes work on the same few keys at a time, so that they meet; a window of keys moves on with the clock that they share, so that
-no key collects more unanswered calls than a judge can follow.
+The callers act like nodes: they claim a key, report the run to the witness process, and then mark, fail, release or
+abandon the claim. Some keys are marked without a claim. All processes use the same small window of keys, so that their
+calls conflict. The window advances with the clock, so that no key collects more unanswered calls than the
+linearizability checker can handle.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from tests.chaos.linearizability.history import Recorder
 
 WINDOW_KEYS = 6
 KEYS_PER_S = 10
-THINK_S = 0.005  # the mean between two calls of one caller
-RUN_S = 0.04  # the mean of a claimed run, so that faults hit between claim and mark
+THINK_S = 0.005  # mean pause between two calls of one caller
+RUN_S = 0.04  # mean duration of a claimed run, so that faults fall between claim and mark
 CALL_S = 1.5
-LEASE_S = 2.0  # with its margin shorter than the longest pauses
-UNCLAIMED_EVERY = 4  # keys that are run without a claim
+LEASE_S = 2.0  # even with its margin, shorter than the longest pauses
+UNCLAIMED_EVERY = 4  # every fourth key is run without a claim
 BLOCK_KEYS_MAX = 16
-LOOK_S = 0.02
+POLL_S = 0.02
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,13 +49,13 @@ class Settings:
     callers: int
 
 
-def say(word: str, *values: Any) -> None:
-    sys.stdout.write(json.dumps([word, *values]) + "\n")  # one write: lines of several threads do not mix
+def emit(kind: str, *values: Any) -> None:
+    sys.stdout.write(json.dumps([kind, *values]) + "\n")  # one write: lines of several threads do not mix
     sys.stdout.flush()
 
 
 class Caller:
-    """One thread of work. `attempts` is what it has heard about keys, so that it can claim their retries."""
+    """One calling thread. It remembers the latest attempt of each key, so that it can claim retries."""
 
     def __init__(self, service: RecordedService, settings: Settings, number: int, stop: threading.Event) -> None:
         self._service, self._stop = service, stop
@@ -65,22 +65,22 @@ class Caller:
 
     def run(self, first_key: int, began_ns: int) -> None:
         while not self._stop.is_set():
-            # mostly one of the newest keys; else any, so that what a dead session held is claimed again
+            # Usually pick a recent key, but sometimes any key, so that claims of dead sessions are taken over.
             newest = first_key + WINDOW_KEYS + (time.monotonic_ns() - began_ns) * KEYS_PER_S // 10**9
             oldest = first_key if self._rng.random() < 0.15 else newest - WINDOW_KEYS
             keys = sorted({self._rng.randrange(oldest, newest) for _ in range(self._rng.choice((1, 1, 2)))})
             try:
-                self._one(keys)
+                self._random_call(keys)
             except (ConsensusError, WitnessSilent):
-                continue  # recorded; the next call is another one
+                continue  # the failure is in the history
             self._stop.wait(self._rng.expovariate(1 / THINK_S))
         self._witness.close()
 
-    def _one(self, keys: list[int]) -> None:
-        chance = self._rng.random()
-        if chance < 0.08:
+    def _random_call(self, keys: list[int]) -> None:
+        draw = self._rng.random()
+        if draw < 0.08:
             self._call("reserve", {"count": self._rng.randint(1, BLOCK_KEYS_MAX)})
-        elif chance < 0.35:
+        elif draw < 0.35:
             self._call("is_executed", {"keys": keys})
         elif unclaimed := [key for key in keys if key % UNCLAIMED_EVERY == 0]:
             self._call("execute", {"keys": unclaimed})
@@ -98,12 +98,12 @@ class Caller:
         if not runs:
             return
         self._stop.wait(self._rng.expovariate(1 / RUN_S))
-        chance = self._rng.random()
-        if chance < 0.4:
+        draw = self._rng.random()
+        if draw < 0.4:
             self._call("execute", {"pairs": runs})
-        elif chance < 0.75:
+        elif draw < 0.75:
             self._call("fail", {"pairs": runs})
-        elif chance < 0.9:
+        elif draw < 0.9:
             self._call("release", {"pairs": runs})
 
     def _call(self, operation: str, arguments: dict[str, Any]) -> Any:
@@ -112,11 +112,11 @@ class Caller:
 
 def watch_leadership(service: KeyService, ended: threading.Event) -> None:
     leading = False
-    while not ended.wait(LOOK_S):
+    while not ended.wait(POLL_S):
         statistics = service.statistics()
         if statistics.is_leader != leading:
             leading = statistics.is_leader
-            say(*(("leading", statistics.term) if leading else ("following",)))
+            emit(*(("leading", statistics.term) if leading else ("following",)))
 
 
 class Worker:
@@ -127,7 +127,7 @@ class Worker:
         self._stop = threading.Event()
         self._callers: list[threading.Thread] = []
 
-    def obey(self, command: list[Any]) -> None:
+    def handle(self, command: list[Any]) -> None:
         match command:
             case ["load", first_key, began_ns]:
                 for number in range(self._settings.callers):
@@ -139,23 +139,23 @@ class Worker:
                 self._stop.set()
                 for thread in self._callers:
                     thread.join()
-                say("stopped")
+                emit("stopped")
             case ["probe", timeout_s]:
                 began = time.monotonic()
                 try:
                     self._service.wait_ready(timeout_s)
                     self._service.barrier(timeout_s=timeout_s)
-                    say("alive", time.monotonic() - began)
+                    emit("alive", time.monotonic() - began)
                 except ConsensusError as error:
-                    say("silent", f"{type(error).__name__}: {error}")
+                    emit("silent", f"{type(error).__name__}: {error}")
             case ["call", operation, arguments, timeout_s]:
                 try:
-                    say("answer", self._recorded.call(operation, arguments, timeout_s))
+                    emit("answer", self._recorded.call(operation, arguments, timeout_s))
                 except ConsensusError as error:
-                    say("no answer", type(error).__name__, str(error))
+                    emit("no answer", type(error).__name__, str(error))
             case ["hash"]:
                 statistics = self._service.statistics()
-                say("hash", statistics.last_applied, statistics.state_hash)
+                emit("hash", statistics.last_applied, statistics.state_hash)
 
 
 def main() -> None:
@@ -168,18 +168,18 @@ def main() -> None:
         bind=settings.bind,
         snapshot_every_s=0.5,
         lease_s=LEASE_S,
-        on_failure=lambda error: say("error", type(error).__name__, str(error)),
+        on_failure=lambda error: emit("error", type(error).__name__, str(error)),
     )
     try:
         service.start()
     except ConsensusError as error:
-        say("error", type(error).__name__, str(error))
+        emit("error", type(error).__name__, str(error))
         return
     worker = Worker(service, settings)
     ended = threading.Event()
     threading.Thread(target=watch_leadership, args=(service, ended), daemon=True).start()
     for line in sys.stdin:
-        worker.obey(json.loads(line))
+        worker.handle(json.loads(line))
     ended.set()
     service.stop()
 

@@ -1,7 +1,7 @@
-"""A whole group under test: `KeyService` processes that meet only through the proxy, their witness, and their histories.
+"""A Raft group of `KeyService` processes for the history tests, connected through a fault-injecting proxy.
 
-A node keeps its address and its directory over all its lives; each life writes a history of its own. A life that ended without being
-killed is a fault of the program, whatever the history says.
+A node keeps its address and data directory across restarts. Each of its processes, called a life, writes its own
+history file. A process that exits without being killed is a bug, whatever the history shows.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ CALL_S = 20.0
 SCRIPT = Path(__file__).with_name("history_worker.py")
 
 
-LEADERSHIP = threading.Condition()  # a node said that it leads, or no longer does
+LEADERSHIP = threading.Condition()  # notified when a node reports a change of role
 
 
 class Life(LineProcess):
-    """One process of a node; knows whether it says to lead, without asking."""
+    """One process of a node. Tracks the leadership that the process reports."""
 
     def __init__(self, settings: Settings, errors: Path) -> None:
         self.leads_in_term: int | None = None
@@ -59,12 +59,12 @@ class Life(LineProcess):
 
 
 class KeyNode:
-    """A `faults.Node`: one address and directory, many lives. Work begins with each life once `work` is set."""
+    """A `faults.Node` that can be restarted. Once `work` is set, each new process starts its callers."""
 
     def __init__(self, directory: Path, settings: dict[str, Any]) -> None:
         self._directory, self._settings = directory, settings
         self.lives: list[Life] = []
-        self.work: tuple[int, int] | None = None  # first key, moment in ns from which the keys move on
+        self.work: tuple[int, int] | None = None  # (first key, start time in ns) of the key window
 
     @property
     def life(self) -> Life:
@@ -89,7 +89,7 @@ class KeyNode:
         self.life.kill()
 
     def lose_disk(self) -> None:
-        """Of a killed node: it comes back with nothing."""
+        """Delete the data directory of a killed node."""
         shutil.rmtree(self._directory)
 
     def pause(self) -> None:
@@ -100,7 +100,7 @@ class KeyNode:
 
 
 class KeyGroup:
-    """`count` nodes in `directory`. Use as a context: no process outlives it."""
+    """A group of `count` nodes. Use it as a context manager, which stops all processes."""
 
     def __init__(self, directory: Path, count: int, *, seed: int, callers: int = 3) -> None:
         addresses = free_addresses(2 * count)
@@ -115,7 +115,7 @@ class KeyGroup:
         try:
             self.proxy.start()
             witness = self.witness.start()
-            for place, (listen, bind) in enumerate(zip(self.addresses, self._binds, strict=True)):
+            for node_index, (listen, bind) in enumerate(zip(self.addresses, self._binds, strict=True)):
                 settings = {
                     "cluster": f"histories-{self._seed}",
                     "listen": listen,
@@ -124,7 +124,7 @@ class KeyGroup:
                     "witness": witness,
                     "callers": self._callers,
                 }
-                self.nodes.append(KeyNode(self._directory / f"node{place}", settings))
+                self.nodes.append(KeyNode(self._directory / f"node{node_index}", settings))
                 self.nodes[-1].start()
         except BaseException:
             self.close()
@@ -142,16 +142,16 @@ class KeyGroup:
         self.proxy.stop()
 
     def leader(self) -> int | None:
-        """The place of the node that says to lead in the highest term."""
-        places = [
-            (node.life.leads_in_term, place)
-            for place, node in enumerate(self.nodes)
+        """Return the index of the node that reports leadership in the highest term."""
+        node_indexes = [
+            (node.life.leads_in_term, node_index)
+            for node_index, node in enumerate(self.nodes)
             if node.life.running and node.life.leads_in_term is not None
         ]
-        return max(places)[1] if places else None
+        return max(node_indexes)[1] if node_indexes else None
 
     def await_leader(self, *, other_than: int | None = None, timeout_s: float = 10.0) -> int:
-        """Fails the test at the deadline."""
+        """Wait for a leader and return its index. Fails the test on timeout."""
 
         def found() -> bool:
             return self.leader() not in (None, other_than)
@@ -164,7 +164,7 @@ class KeyGroup:
         return leader
 
     def begin_work(self, keys: int) -> None:
-        """Waits for a ledger, takes `keys` from it for everybody, and lets all callers go."""
+        """Wait until the ledger is ready, reserve `keys` keys for all nodes, and start the callers."""
         self.probe_all(20.0)
         self.first_key, self.keys_stop = self.call(0, "reserve", {"count": keys})
         began_ns = time.monotonic_ns()
@@ -173,37 +173,39 @@ class KeyGroup:
             node.life.tell("load", *node.work)
 
     def end_work(self) -> None:
-        """All callers have come back from their last call."""
+        """Stop the callers and wait for their last calls."""
         for node in self.nodes:
             node.life.tell("stop")
         for node in self.nodes:
             node.life.wait("stopped")
 
     def probe_all(self, timeout_s: float) -> list[float]:
-        """How long each node took to pass a barrier; fails when one does not."""
+        """Return how long each node takes to pass a barrier. Fails if one does not."""
         for node in self.nodes:
             node.life.tell("probe", timeout_s)
         answers = [node.life.wait("alive", "silent", timeout_s=2 * timeout_s + 5.0) for node in self.nodes]
         assert all(isinstance(answer[0], float) for answer in answers), f"not all nodes came back: {answers}"
         return [float(answer[0]) for answer in answers]
 
-    def call(self, place: int, operation: str, arguments: dict[str, Any], timeout_s: float = CALL_S) -> Any:
-        """One recorded call by this node's own hand; fails without an answer."""
+    def call(self, node_index: int, operation: str, arguments: dict[str, Any], timeout_s: float = CALL_S) -> Any:
+        """Make one recorded call on a node and return the answer. Fails if there is none."""
         command = ("call", operation, arguments, timeout_s)
-        [answer] = self.nodes[place].life.ask(*command, answers=("answer",), timeout_s=timeout_s + 5.0)
+        [answer] = self.nodes[node_index].life.ask(*command, answers=("answer",), timeout_s=timeout_s + 5.0)
         return answer
 
-    def call_in_vain(self, place: int, operation: str, arguments: dict[str, Any], timeout_s: float) -> tuple[str, str]:
-        """The same for a call that must not be answered: the error's name and sentence."""
-        life = self.nodes[place].life
+    def call_expecting_error(
+        self, node_index: int, operation: str, arguments: dict[str, Any], timeout_s: float
+    ) -> tuple[str, str]:
+        """Make a call that must fail, and return the error's class name and message."""
+        life = self.nodes[node_index].life
         life.tell("call", operation, arguments, timeout_s)
-        word, *values = life.wait_line("answer", "no answer", timeout_s=timeout_s + 5.0)
-        assert word == "no answer", f"{operation} {arguments} was answered: {values}"
-        name, sentence = values
-        return name, sentence
+        kind, *values = life.wait_line("answer", "no answer", timeout_s=timeout_s + 5.0)
+        assert kind == "no answer", f"{operation} {arguments} was answered: {values}"
+        name, message = values
+        return name, message
 
     def read_all(self) -> None:
-        """Every node reads every key that was worked on, behind a barrier; recorded like any other call."""
+        """Make every node read all reserved keys after a barrier, and record these reads."""
         arguments = {"keys": list(range(self.first_key, self.keys_stop))}
         for node in self.nodes:
             node.life.tell("call", "is_executed", arguments, CALL_S)
@@ -211,21 +213,22 @@ class KeyGroup:
             node.life.wait("answer")
 
     def hashes_agree(self, timeout_s: float) -> bool:
-        """Whether all nodes show the same state at the same index, within the time. Renewals of sessions move the index on while
-        they are asked one after the other, so what each has shown at any index counts.
+        """Return whether all nodes report the same state hash at the same log index before the timeout.
+
+        Session renewals advance the index between queries, so the reports of all rounds are compared.
         """
         deadline = time.monotonic() + timeout_s
         shown: dict[tuple[int, str], set[int]] = defaultdict(set)
         while time.monotonic() < deadline:
-            for place, node in enumerate(self.nodes):
+            for node_index, node in enumerate(self.nodes):
                 applied, state_hash = node.life.ask("hash", answers=("hash",))
-                shown[applied, state_hash].add(place)
+                shown[applied, state_hash].add(node_index)
                 if len(shown[applied, state_hash]) == len(self.nodes):
                     return True
         return False
 
-    def died_alone(self) -> list[str]:
-        """A sentence for each life that ended though nobody killed it."""
+    def unexpected_exits(self) -> list[str]:
+        """Describe each process that exited without being killed."""
         return [
             f"{listen} ended by itself with {life.process.returncode}: {life.last_words()}"
             for listen, node in zip(self.addresses, self.nodes, strict=True)
@@ -238,10 +241,10 @@ class KeyGroup:
         return read_history([file for file in files if file.exists()])
 
     def runs(self) -> list[tuple[int, int]]:
-        """(key, attempt) of every claimed run, as the witness heard of them."""
+        """Return the (key, attempt) of every claimed run that the witness recorded."""
         pairs = (line.split() for line in read_log(self.witness.log))
         return [(int(key), int(attempt)) for key, attempt in pairs]
 
     def terms(self) -> Sequence[int]:
-        """In which a node said to lead, all lives."""
+        """Return the terms in which any process reported leadership."""
         return sorted(term for node in self.nodes for life in node.lives for term in life.terms_led)

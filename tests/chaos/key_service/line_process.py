@@ -1,7 +1,6 @@
-"""A process under test that is driven by lines of JSON on stdin and answers with lines of JSON on stdout.
+"""A subprocess that a test controls with JSON lines on stdin and stdout.
 
-A line is a list: a word, then values. Pipes tell apart what a test must not confuse: a line that was read was said, also by a process
-that is dead by now. Only processes started here are signalled.
+Each line is a list: a message type followed by values. Lines that the process wrote before it died can still be read.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ import pytest
 ROOT = Path(__file__).parents[3]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 END_S = 10.0
-TROUBLE = ("ended", "error", "no answer")
-LINES_MAX = 1_000_000  # unread; a test reads what it asked for
+FAILURE_KINDS = ("ended", "error", "no answer")
+LINES_MAX = 1_000_000  # limit on unread lines
 
 
 class LineProcess:
-    """One life of one process. `heard(line)` is called for each line, on a thread of its own, before `wait` sees it."""
+    """One subprocess. A reader thread passes each output line to `heard`, and then queues it for `wait`."""
 
     def __init__(self, script: Path, arguments: Sequence[str], errors: Path) -> None:
         self.errors = errors
@@ -45,7 +44,7 @@ class LineProcess:
         self._reader.start()
 
     def heard(self, line: list[Any]) -> None:
-        """For subclasses that note what was said."""
+        """Hook for subclasses, called for each output line."""
 
     def _read(self) -> None:
         assert self.process.stdout is not None
@@ -58,42 +57,45 @@ class LineProcess:
         self._lines.put(["ended"])
 
     def tell(self, *command: Any) -> None:
+        """Send a command. Fails the test if the process has exited."""
         assert self.process.stdin is not None
         try:
             self.process.stdin.write(json.dumps(command).encode() + b"\n")
             self.process.stdin.flush()
-        except (BrokenPipeError, ValueError):  # a pipe without a reader, or one that was closed with its process
+        except (BrokenPipeError, ValueError):  # the process has exited, or its pipe was closed
             pytest.fail(f"it had ended before it was told {command}; {self.last_words()}")
 
-    def wait(self, *words: str, timeout_s: float = 20.0) -> list[Any]:
-        """The values of the line that `wait_line` gives."""
-        return self.wait_line(*words, timeout_s=timeout_s)[1:]
+    def wait(self, *kinds: str, timeout_s: float = 20.0) -> list[Any]:
+        """Like `wait_line`, but return only the values."""
+        return self.wait_line(*kinds, timeout_s=timeout_s)[1:]
 
-    def wait_line(self, *words: str, timeout_s: float = 20.0) -> list[Any]:
-        """The next line with one of these words; other lines are passed over. Fails the test at the deadline,
-        at the process's end, and at a line of trouble that is not waited for: "error" or "no answer".
+    def wait_line(self, *kinds: str, timeout_s: float = 20.0) -> list[Any]:
+        """Return the next line of one of these types, skipping others.
+
+        Fails the test on timeout, when the process exits, or on an unexpected "error" or "no answer" line.
         """
         deadline = time.monotonic() + timeout_s
         while True:
             try:
                 line = self._lines.get(timeout=max(0.0, deadline - time.monotonic()))
             except queue.Empty:
-                pytest.fail(f"no {words} within {timeout_s} s; {self.last_words()}")
-            if line[0] in words:
+                pytest.fail(f"no {kinds} within {timeout_s} s; {self.last_words()}")
+            if line[0] in kinds:
                 return line
-            if line[0] in TROUBLE:
-                pytest.fail(f"{line} before {words}; {self.last_words()}")
+            if line[0] in FAILURE_KINDS:
+                pytest.fail(f"{line} before {kinds}; {self.last_words()}")
 
     def ask(self, *command: Any, answers: tuple[str, ...], timeout_s: float = 20.0) -> list[Any]:
         self.tell(*command)
         return self.wait(*answers, timeout_s=timeout_s)
 
     def forget_lines(self) -> None:
-        """Of what was said until now nothing is waited for any more."""
+        """Discard all unread lines."""
         while not self._lines.empty():
             self._lines.get_nowait()
 
     def last_words(self) -> str:
+        """Return the end of the process's stderr."""
         return self.errors.read_text(errors="replace")[-2000:]
 
     @property
@@ -107,7 +109,7 @@ class LineProcess:
         self._signal(signal.SIGCONT)
 
     def kill(self) -> None:
-        """SIGKILL, also to a stopped process; gone when this returns."""
+        """Send SIGKILL and wait for the process to exit. This also works while it is paused."""
         self._signal(signal.SIGKILL)
         self.close()
 

@@ -1,7 +1,7 @@
-"""A `KeyService` whose every call leaves a line before it goes and a line when it comes back: one door for all callers of a history.
+"""Wraps a `KeyService` so that every call is recorded in a history for the linearizability checker.
 
-Arguments and answers are plain JSON, as the history keeps them. A call whose outcome is unknown may be asked again under its id, which
-is the promise of `KeyService.repeat`; to the history both are one call.
+Arguments and answers are plain JSON. A call with an unknown outcome may be repeated under its call ID with
+`KeyService.repeat`; the history records both as one call.
 """
 
 from __future__ import annotations
@@ -14,22 +14,26 @@ from tests.chaos.linearizability.history import Recorder
 
 
 class RecordedService:
-    """Any thread. Raises what `KeyService` raises."""
+    """Thread-safe. Raises the same errors as `KeyService`."""
 
     def __init__(self, service: KeyService, recorder: Recorder) -> None:
         self._service, self._recorder = service, recorder
 
     def call(self, operation: str, arguments: dict[str, Any], timeout_s: float, *, repeat: bool = False) -> Any:
-        """reserve {"count"}; claim, release, fail {"pairs"}; execute {"pairs"} or {"keys"}; is_executed {"keys"}, behind a barrier."""
-        ask, read = self._door(operation, arguments, timeout_s)
+        """Make and record one call. With `repeat`, repeat it once if its outcome is unknown.
+
+        The argument is "count" for reserve, "pairs" for claim, release and fail, "keys" for is_executed, and either of
+        the last two for execute.
+        """
+        ask, read = self._bind(operation, arguments, timeout_s)
         return self._recorder.call(
             operation, arguments, lambda: read(self._until_known(ask, timeout_s) if repeat else ask())
         )
 
-    def _door(
+    def _bind(
         self, operation: str, arguments: dict[str, Any], timeout_s: float
     ) -> tuple[Callable[[], Any], Callable[[Any], Any]]:
-        """How it is asked, and how its answer is written down."""
+        """Return a function that makes the call, and one that converts its answer to JSON."""
         service = self._service
         pairs = [(key, number) for key, number in arguments.get("pairs", [])]
         keys = arguments.get("keys", [])
@@ -61,5 +65,5 @@ class RecordedService:
                 raise
             try:
                 return self._service.repeat(unknown.call_id, timeout_s=timeout_s)
-            except Refused as refused:  # the repeat was; what was asked first may still take effect
+            except Refused as refused:  # only the repeat was refused; the first call may still take effect
                 raise OutcomeUnknown(f"not known after a repeat: {refused}") from refused

@@ -1,7 +1,7 @@
-"""Real groups under kills, pauses and cuts: every answer fits one ledger, nobody ran an attempt twice, and the group comes back.
+"""Linearizability tests of real `KeyService` groups under kills, pauses and network partitions.
 
-The plan of faults is a function of a seed, which a failure prints; `SEED=n` takes that plan again. What real processes make of
-it differs from run to run, so a failure keeps its histories in the test's directory.
+All answers must be consistent with one ledger, no attempt may run twice, and the group must recover. `SEED=n` repeats a
+fault plan. Real processes are not deterministic, so the histories are kept in the test's directory.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ import pytest
 from tests.chaos.key_service.faults import FaultDriver, plan
 from tests.chaos.key_service.history_worker import KEYS_PER_S, WINDOW_KEYS
 from tests.chaos.key_service.key_group import KeyGroup
-from tests.chaos.linearizability.blocks import judge_blocks
+from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.history import RecordedCall
-from tests.chaos.linearizability.key_history import judge_keys, key_histories
-from tests.chaos.linearizability.porcupine_checker import judge_again
-from tests.chaos.linearizability.search import Verdict
+from tests.chaos.linearizability.key_history import check_keys, key_histories
+from tests.chaos.linearizability.porcupine_checker import check_with_porcupine
+from tests.chaos.linearizability.search import Status
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300)]
 
-BACK_WITHIN_S = 10.0  # after the last fault: ten of the longest elections, and what a start takes
+BACK_WITHIN_S = 10.0  # after the last fault: ten election timeouts, plus a process start
 FAULTS_SHOWN = 3
 
 
@@ -46,19 +46,19 @@ def storm(directory: Path, *, nodes: int, duration_s: float, pause_s_max: float,
         group.end_work()
         group.read_all()
         agree = group.hashes_agree(BACK_WITHIN_S)
-        died, calls, runs = group.died_alone(), group.calls(), group.runs()
+        died, calls, runs = group.unexpected_exits(), group.calls(), group.runs()
     print(f"back after {max(back_s):.2f} s; {summary(calls)}; {len(runs)} runs; terms {group.terms()}")
     assert died == []
     assert agree, "the nodes do not show the same state after the storm"
-    judge_history(calls, runs)
-    judge_history_again(calls, directory)
+    check_history(calls, runs)
+    check_history_with_porcupine(calls, directory)
 
 
-def judge_history(calls: list[RecordedCall], runs: list[tuple[int, int]]) -> None:
-    """The promises of reserve, claim, execute and is_executed over the whole history."""
-    assert judge_blocks(calls)[:FAULTS_SHOWN] == []
-    verdicts = judge_keys(calls)
-    assert verdicts.faults[:FAULTS_SHOWN] == (), f"{len(verdicts.faults)} of {verdicts.keys} keys are wrong"
+def check_history(calls: list[RecordedCall], runs: list[tuple[int, int]]) -> None:
+    """Check the guarantees of reserve, claim, execute and is_executed over the whole history."""
+    assert check_blocks(calls)[:FAULTS_SHOWN] == []
+    results = check_keys(calls)
+    assert results.faults[:FAULTS_SHOWN] == (), f"{len(results.faults)} of {results.keys} keys are wrong"
     doubled = [run for run, times in Counter(runs).items() if times > 1]
     assert doubled == [], "the witness heard of an attempt twice"
     unseen = [
@@ -74,11 +74,11 @@ def judge_history(calls: list[RecordedCall], runs: list[tuple[int, int]]) -> Non
         assert answered[operation] > 0, f"no {operation} was answered: the history shows nothing"
 
 
-def judge_history_again(calls: list[RecordedCall], pictures: Path) -> None:
-    """By Porcupine. Last of all, as a machine without Go skips here. What it cannot decide is no more proven than what it refuses."""
-    verdicts = judge_again(key_histories(calls), pictures)
-    print(f"Porcupine: {dict(Counter(verdict.value for verdict in verdicts.values()))}")
-    wrong = {key: verdict.value for key, verdict in verdicts.items() if verdict is not Verdict.LINEARIZABLE}
+def check_history_with_porcupine(calls: list[RecordedCall], pictures: Path) -> None:
+    """Check with Porcupine, where undecided counts as a failure. Call this last, since it skips without Go."""
+    results = check_with_porcupine(key_histories(calls), pictures)
+    print(f"Porcupine: {dict(Counter(status.value for status in results.values()))}")
+    wrong = {key: status.value for key, status in results.items() if status is not Status.LINEARIZABLE}
     assert wrong == {}, f"our own judge believes these keys, Porcupine does not: see key<number>.html in {pictures}"
 
 

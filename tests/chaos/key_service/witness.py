@@ -1,10 +1,11 @@
-"""An outside witness of effects: a small TCP service, in a process of its own, that has each line on disk before it answers.
+"""The witness: a small TCP service that records task effects independently of the cluster under test.
 
-`python witness.py FILE` listens on a free port of loopback and prints "host:port". What the cluster under test says of
-itself is one testimony; that a line stands here is another, given by a process that nobody kills. A line that was
-acknowledged is in the file. A line that was not may be there, once: so a caller who repeats must make its lines tell apart.
-Lines that arrive together share one fsync. `?WORD` is no line but a question: how many lines in the log begin with that word.
-Bounds: LINE_BYTES_MAX a line, CALLERS_MAX callers; the next is turned away.
+`python witness.py FILE` listens on a free loopback port and prints "host:port". It appends each line that it receives
+to FILE, and syncs before it acknowledges. An unacknowledged line may also be in the file, so a caller that retries must
+make its lines distinguishable.
+
+A line `?WORD` is a query for the number of lines whose first word is WORD. Lines are limited to LINE_BYTES_MAX bytes,
+and connections beyond CALLERS_MAX are closed.
 """
 
 from __future__ import annotations
@@ -31,11 +32,11 @@ ANSWER_BYTES_MAX: Final = 32
 
 
 class WitnessSilent(OSError):
-    """The witness did not confirm the line in time: it may be in the log, or not."""
+    """The witness did not acknowledge a line in time. The line may or may not be in the log."""
 
 
 class Witness:
-    """A caller, for one thread. `tell` returns when the line is on the witness's disk."""
+    """A client of the witness, for use by one thread."""
 
     def __init__(self, address: str, *, timeout_s: float = 5.0) -> None:
         host, _, port = address.rpartition(":")
@@ -43,13 +44,16 @@ class Witness:
         self._socket: socket.socket | None = None
 
     def tell(self, line: str, *, midway: Callable[[], None] = lambda: None) -> None:
-        """`midway()` is called when half of the line has left. Raises `WitnessSilent`; `ValueError` for what is no single line."""
+        """Record a line and return once it is on disk. `midway()` is called after half of it has been sent.
+
+        Raises `WitnessSilent` without an acknowledgment, and `ValueError` for an invalid line.
+        """
         if line.startswith(QUESTION.decode()):
             raise ValueError(f"a line that begins with {QUESTION.decode()} is a question: {line[:80]!r}")
         self._ask(line, midway)
 
     def count(self, word: str) -> int:
-        """How many lines it has that begin with this word. Raises `WitnessSilent`."""
+        """Return the number of recorded lines that start with this word. Raises `WitnessSilent`."""
         return int(self._ask(QUESTION.decode() + word, lambda: None))
 
     def _ask(self, line: str, midway: Callable[[], None]) -> bytes:
@@ -87,7 +91,7 @@ class Witness:
 
 
 class WitnessProcess:
-    """Starts and ends the service; `log` is read with `read_log`, also after its death."""
+    """Starts and stops the witness service. Read its `log` with `read_log`, even after it has stopped."""
 
     def __init__(self, log: Path) -> None:
         self.log = log
@@ -95,7 +99,7 @@ class WitnessProcess:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> str:
-        """Its address, when it listens."""
+        """Start the service and return its address once it is listening."""
         process = subprocess.Popen([sys.executable, str(Path(__file__)), str(self.log)], stdout=subprocess.PIPE)
         self._process = process
         assert process.stdout is not None
@@ -109,7 +113,7 @@ class WitnessProcess:
         return self.address
 
     def kill(self) -> None:
-        """Idempotent. SIGKILL: it has nothing to say good-bye to."""
+        """Kill the service if it is running. It needs no graceful shutdown."""
         if self._process is not None:
             self._process.send_signal(signal.SIGKILL)
             self._process.wait(10.0)
@@ -126,7 +130,7 @@ class WitnessProcess:
 
 
 def read_log(log: Path) -> list[str]:
-    """All whole lines, in the order in which the witness heard them. A torn last one was never confirmed."""
+    """Return all complete lines in arrival order. A torn last line was never acknowledged."""
     if not log.exists():
         return []
     if log.stat().st_size > LOG_BYTES_MAX:
@@ -138,22 +142,22 @@ class _Service:
     def __init__(self, log: Path) -> None:
         self._log = os.open(log, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
         _drop_torn_line(self._log, log)
-        self._counts = Counter(_word(line) for line in log.read_bytes().splitlines())
+        self._counts = Counter(_first_word(line) for line in log.read_bytes().splitlines())
         self._selector = selectors.DefaultSelector()
         self._unfinished: dict[socket.socket, bytes] = {}
-        self._door = socket.create_server(("127.0.0.1", 0), backlog=CALLERS_MAX)
-        self._selector.register(self._door, selectors.EVENT_READ)
-        self.address = "{}:{}".format(*self._door.getsockname())
+        self._listener = socket.create_server(("127.0.0.1", 0), backlog=CALLERS_MAX)
+        self._selector.register(self._listener, selectors.EVENT_READ)
+        self.address = "{}:{}".format(*self._listener.getsockname())
 
     def serve(self) -> None:
         while True:
             answers: dict[socket.socket, bytes] = {}
             lines: list[bytes] = []
             for key, _ in self._selector.select():
-                if key.fileobj is self._door:
+                if key.fileobj is self._listener:
                     self._accept()
                 elif isinstance(key.fileobj, socket.socket):
-                    answers[key.fileobj] = b"".join(self._take(line, lines) for line in self._hear(key.fileobj))
+                    answers[key.fileobj] = b"".join(self._take(line, lines) for line in self._receive(key.fileobj))
             if lines:
                 _write_all(self._log, b"".join(line + b"\n" for line in lines))
                 os.fsync(self._log)
@@ -161,15 +165,15 @@ class _Service:
                 self._answer(caller, answer)
 
     def _take(self, line: bytes, lines: list[bytes]) -> bytes:
-        """-> its answer, which leaves when `lines` are on the disk."""
+        """Add a line to `lines`, or answer a query. Return the reply to send once `lines` are on disk."""
         if line.startswith(QUESTION):
             return b"%d\n" % self._counts[line[len(QUESTION) :]]
-        self._counts[_word(line)] += 1
+        self._counts[_first_word(line)] += 1
         lines.append(line)
         return ANSWER
 
     def _accept(self) -> None:
-        caller, _ = self._door.accept()
+        caller, _ = self._listener.accept()
         if len(self._unfinished) >= CALLERS_MAX:
             caller.close()
             return
@@ -177,7 +181,7 @@ class _Service:
         self._unfinished[caller] = b""
         self._selector.register(caller, selectors.EVENT_READ)
 
-    def _hear(self, caller: socket.socket) -> list[bytes]:
+    def _receive(self, caller: socket.socket) -> list[bytes]:
         try:
             more = caller.recv(1 << 16)
         except BlockingIOError:
@@ -186,7 +190,7 @@ class _Service:
             more = b""
         *lines, rest = (self._unfinished[caller] + more).split(b"\n")
         if not more or len(rest) > LINE_BYTES_MAX:
-            self._end(caller)  # lines that came with the hang-up are kept, though nobody hears the answer
+            self._end(caller)  # lines that arrived before the disconnect are still recorded
         else:
             self._unfinished[caller] = rest
         return lines
@@ -194,7 +198,7 @@ class _Service:
     def _answer(self, caller: socket.socket, answer: bytes) -> None:
         try:
             caller.sendall(answer)
-        except OSError:  # it hung up, or never reads its answers: its lines are safe all the same
+        except OSError:  # the caller has disconnected or does not read; its lines are on disk anyway
             self._end(caller)
 
     def _end(self, caller: socket.socket) -> None:
@@ -203,7 +207,7 @@ class _Service:
             caller.close()
 
 
-def _word(line: bytes) -> bytes:
+def _first_word(line: bytes) -> bytes:
     return line.partition(b" ")[0]
 
 
@@ -213,7 +217,7 @@ def _write_all(file: int, data: bytes) -> None:
 
 
 def _drop_torn_line(file: int, log: Path) -> None:
-    """What a killed witness left half written was never confirmed, and must not become the head of the next line."""
+    """Remove a line that a killed witness left incomplete, so that the next line is not appended to it."""
     data = log.read_bytes()
     os.ftruncate(file, data.rfind(b"\n") + 1)
 

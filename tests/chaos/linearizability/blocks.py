@@ -1,8 +1,8 @@
-"""The judge of `reserve`: blocks of keys against the one counter that they come from (pure).
+"""Checks the `reserve` calls of a history, each of which takes a block of keys from one counter.
 
-A counter is simple enough to be judged directly, over any number of calls: blocks never overlap; a block asked for after
-another was answered lies above it, also within a session; and a hole between blocks is the block of a call that was never
-answered. The last finds what disjointness cannot see: one call that took effect twice.
+A counter needs no linearizability search. Three rules are enough: blocks never overlap; a call that starts after
+another has returned gets higher keys; and every gap between blocks belongs to unanswered calls. The last rule detects a
+call that took effect twice.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from tests.chaos.linearizability.history import RecordedCall
 OPEN_SIZES_MAX = 1 << 20
 
 
-def judge_blocks(calls: Sequence[RecordedCall], *, first_key: int = 1) -> list[str]:
-    """A sentence for each fault among the `reserve` calls: arguments {"count"}, answer [first, stop]."""
-    asked = [call for call in calls if call.operation == "reserve"]
-    answered = [call for call in asked if call.returned_ns is not None]
-    lost = [int(call.arguments["count"]) for call in asked if call.returned_ns is None]
+def check_blocks(calls: Sequence[RecordedCall], *, first_key: int = 1) -> list[str]:
+    """Describe each violation. A `reserve` call has the argument "count" and the answer [first, stop]."""
+    requests = [call for call in calls if call.operation == "reserve"]
+    answered = [call for call in requests if call.returned_ns is not None]
+    lost = [int(call.arguments["count"]) for call in requests if call.returned_ns is None]
     faults = [
         f"a block of {call.arguments['count']} keys was asked for, {call.answer} was answered: {call}"
         for call in answered
         if call.answer[1] - call.answer[0] != call.arguments["count"]
     ]
-    return faults + _overlaps(answered) + _disorder(answered) + _holes(answered, lost, first_key)
+    return faults + _overlaps(answered) + _out_of_order(answered) + _holes(answered, lost, first_key)
 
 
 def _overlaps(answered: Sequence[RecordedCall]) -> list[str]:
@@ -37,23 +37,23 @@ def _overlaps(answered: Sequence[RecordedCall]) -> list[str]:
     ]
 
 
-def _disorder(answered: Sequence[RecordedCall]) -> list[str]:
-    """By real time, over all sessions; that includes the promise that keys rise within a session."""
+def _out_of_order(answered: Sequence[RecordedCall]) -> list[str]:
+    """Check that keys increase in real-time order, across all sessions."""
     faults: list[str] = []
     by_return = sorted(answered, key=lambda call: call.returned_ns or 0)
-    place, highest = 0, None
+    index, highest = 0, None
     for call in sorted(answered, key=lambda call: call.invoked_ns):
-        while place < len(by_return) and (by_return[place].returned_ns or 0) < call.invoked_ns:
-            if highest is None or by_return[place].answer[0] > highest.answer[0]:
-                highest = by_return[place]
-            place += 1
+        while index < len(by_return) and (by_return[index].returned_ns or 0) < call.invoked_ns:
+            if highest is None or by_return[index].answer[0] > highest.answer[0]:
+                highest = by_return[index]
+            index += 1
         if highest is not None and call.answer[0] < highest.answer[1]:
             faults.append(f"a later call was given lower keys: {call} after {highest}")
     return faults
 
 
 def _holes(answered: Sequence[RecordedCall], lost: Sequence[int], first_key: int) -> list[str]:
-    """Each hole must be a sum of unanswered calls, and all holes together not more than all of them."""
+    """Check that each gap is a sum of unanswered calls' sizes, and that all gaps together do not exceed them."""
     holes: list[tuple[int, int]] = []
     end = first_key
     for first, stop in sorted(call.answer for call in answered):

@@ -1,10 +1,9 @@
-"""What callers asked and what they were told, with the times: written so that no crash of a caller can hide a call.
+"""Records calls and their answers in files, as input for the linearizability checker.
 
-A call is one line in a file before it leaves and one line after it returned. `write(2)` hands each line to the kernel, so a
-killed process loses none; at most its last line is torn, and a call without a second line stays open for ever: it may have taken
-effect at any time, or never. A call that was refused has surely not, and is dropped. Times are CLOCK_MONOTONIC, which all
-processes of one machine share; the invocation is read before the first line and the return after the answer, so that a slow
-writer makes an interval wider, never wrong.
+One line is written before a call and one after it, unbuffered, so a killed process can at most tear its last line. A
+call without a second line may have taken effect at any time, or never. A refused call had no effect and is dropped.
+Times come from CLOCK_MONOTONIC, which all processes share. They are read before the first line and after the answer, so
+a slow writer can only widen a call's interval.
 """
 
 from __future__ import annotations
@@ -22,17 +21,18 @@ from typing import Any, TypeVar
 from quorate.consensus import Refused
 
 Answer = TypeVar("Answer")
-HISTORY_BYTES_MAX = 256 * 1024 * 1024  # a longer file was not written by a test of minutes
+HISTORY_BYTES_MAX = 256 * 1024 * 1024  # far more than any test writes
 
 
 class HistoryDamaged(ValueError):
-    """A file of a history has a line that no recorder wrote."""
+    """A history file contains an invalid line."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordedCall:
-    """`answer` is plain JSON, None as long as `returned_ns` is None. `session` and `session_after`: what the caller
-    believed to hold before and after.
+    """One call. `answer` and `returned_ns` are None if it never returned.
+
+    `session` and `session_after` are the sessions that the caller believed it held before and after the call.
     """
 
     node: str
@@ -46,7 +46,7 @@ class RecordedCall:
 
 
 class Recorder:
-    """One file of one life of one caller; any of its threads may call. `session()` is asked around each call."""
+    """Writes the history file of one process. Thread-safe. `session()` is read before and after each call."""
 
     def __init__(
         self,
@@ -62,8 +62,10 @@ class Recorder:
         self._numbers = itertools.count(1)
 
     def call(self, operation: str, arguments: dict[str, Any], ask: Callable[[], Answer]) -> Answer:
-        """Asks, between two lines. `ask` returns plain JSON. What it raises is raised: of `refused` the call is dropped,
-        anything else leaves it open.
+        """Call `ask`, which must return plain JSON, and record it.
+
+        Exceptions propagate. One of the `refused` types drops the call from the history; any other leaves it
+        unanswered.
         """
         number = next(self._numbers)
         session, at = self._session(), self._clock_ns()
@@ -94,7 +96,7 @@ class Recorder:
 
 
 def read_history(files: Iterable[Path]) -> list[RecordedCall]:
-    """All calls that were not refused, by invocation. Raises `HistoryDamaged`, but not for a torn last line."""
+    """Return all calls that were not refused, by start time. Raises `HistoryDamaged`, but ignores a torn last line."""
     calls = [call for file in files for call in _read_file(file)]
     return sorted(calls, key=lambda call: call.invoked_ns)
 
@@ -105,7 +107,7 @@ def _read_file(file: Path) -> list[RecordedCall]:
     *whole, _torn = file.read_bytes().split(b"\n")
     started: dict[int, dict[str, Any]] = {}
     ended: dict[int, dict[str, Any]] = {}
-    for place, data in enumerate(whole, 1):
+    for index, data in enumerate(whole, 1):
         try:
             line = json.loads(data)
             if "call" in line:
@@ -115,7 +117,7 @@ def _read_file(file: Path) -> list[RecordedCall]:
             else:
                 ended[line["answered"]] = line
         except (ValueError, KeyError, TypeError) as error:
-            raise HistoryDamaged(f"{file}, line {place} is no line of a history: {data[:80]!r}") from error
+            raise HistoryDamaged(f"{file}, line {index} is no line of a history: {data[:80]!r}") from error
     if lost := ended.keys() - started.keys():
         raise HistoryDamaged(f"{file} has answers to calls that it does not have: {sorted(lost)[:5]}")
     return [_joined(line, ended.get(number)) for number, line in started.items()]

@@ -1,9 +1,9 @@
-"""From recorded calls to a verdict on every key: claim, release, fail, execute and is_executed (pure).
+"""Splits recorded ledger calls into one history per key, and checks that each is linearizable.
 
-Keys do not influence one another, except through sessions, so each key's history is judged alone: linearizability is local. A call over
-several keys becomes one operation of each. The closing of a session is added to the history of every key that it held, as a call
-of its own: not before the last call that needed it open was made, not after its node was first seen in a later session. So a
-takeover from an open session is found although no single key shows it.
+Keys interact only through sessions, so each is checked alone, and a call with several keys becomes one operation per
+key. The closing of a session is added as an operation to every key that the session held. It happened after the start
+of the last call that needed the session open, and before its node was first seen in a later session. This detects a
+takeover from an open session, which no single key's calls would show.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.chaos.linearizability.history import RecordedCall
-from tests.chaos.linearizability.key_model import FOR_EVER, Act, KeyModel, Request, Sessions, exactly
-from tests.chaos.linearizability.search import UNANSWERED, Operation, judge
+from tests.chaos.linearizability.key_model import UNBOUNDED, Act, KeyModel, Request, Sessions, exactly
+from tests.chaos.linearizability.search import UNANSWERED, Operation, check_linearizable
 
 NEEDS_OPEN_SESSION = ("reserve", "claim", "release", "fail")
 BEFORE_ALL = -1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verdicts:
-    """`faults`: a sentence per key whose history is wrong or could not be decided."""
+class KeysReport:
+    """The result of `check_keys`. `faults` describes each key whose history is wrong or undecided."""
 
     keys: int
     calls: int
@@ -31,15 +31,15 @@ class Verdicts:
     faults: tuple[str, ...]
 
 
-def judge_keys(calls: Sequence[RecordedCall]) -> Verdicts:
-    """All calls of one ledger's whole life, from its first start."""
+def check_keys(calls: Sequence[RecordedCall]) -> KeysReport:
+    """Check a history. It must contain every call since the ledger was created."""
     histories = key_histories(calls)
-    faults = judge_sessions(calls)
+    faults = check_sessions(calls)
     for key, operations in sorted(histories.items()):
-        judgement = judge(operations, KeyModel())
-        if not judgement.good:
-            faults.append(f"key {key} is {judgement.verdict.value}: {judgement.reason}")
-    return Verdicts(
+        result = check_linearizable(operations, KeyModel())
+        if not result.good:
+            faults.append(f"key {key} is {result.status.value}: {result.reason}")
+    return KeysReport(
         keys=len(histories),
         calls=len(calls),
         unanswered=sum(call.returned_ns is None for call in calls),
@@ -48,7 +48,7 @@ def judge_keys(calls: Sequence[RecordedCall]) -> Verdicts:
 
 
 def key_histories(calls: Sequence[RecordedCall]) -> dict[int, list[Operation]]:
-    """Key -> its operations, with the closings of the sessions that held it."""
+    """Return the operations of each key, including the closings of the sessions that held it."""
     histories: dict[int, list[Operation]] = defaultdict(list)
     holders: dict[int, set[int]] = defaultdict(set)
     for call in calls:
@@ -62,16 +62,16 @@ def key_histories(calls: Sequence[RecordedCall]) -> dict[int, list[Operation]]:
                 holders[key].add(answer[2])
     closings = closing_times(calls)
     for key, sessions in holders.items():
-        # a session that only another's answer names was closed at any time, or never
+        # A session that is known only from another node's answer may have closed at any time, or never.
         histories[key] += [closings.get(each) or _closing(each, BEFORE_ALL, None) for each in sorted(sessions - {0})]
     return dict(histories)
 
 
 def closing_times(calls: Iterable[RecordedCall]) -> dict[int, Operation]:
-    """Session -> its closing. Without an upper bound it may never have happened."""
+    """Return the closing operation of each session. It is unanswered if the session may still be open."""
     not_before: dict[int, int] = {}
     node_of: dict[int, str] = {}
-    seen: dict[str, list[tuple[int, int]]] = defaultdict(list)  # node -> (when, in which session it was)
+    seen: dict[str, list[tuple[int, int]]] = defaultdict(list)  # node -> (time, its session at that time)
     for call in calls:
         for at, session in _sightings(call):
             seen[call.node].append((at, session))
@@ -82,7 +82,7 @@ def closing_times(calls: Iterable[RecordedCall]) -> dict[int, Operation]:
     for session in node_of.keys() | not_before.keys():
         later = [at for at, other in seen[node_of.get(session, "")] if other > session]
         invoked = not_before.get(session, BEFORE_ALL)
-        returned = max(min(later), invoked) if later else None  # where it is not min(later): see judge_sessions
+        returned = max(min(later), invoked) if later else None  # `check_sessions` reports invoked > min(later)
         closings[session] = _closing(session, invoked, returned)
     return closings
 
@@ -92,8 +92,8 @@ def _closing(session: int, invoked: int, returned: int | None) -> Operation:
     return Operation(request=Request(Act.CLOSE, exactly(session)), answer=answer, invoked=invoked, returned=returned)
 
 
-def judge_sessions(calls: Sequence[RecordedCall]) -> list[str]:
-    """A node's next session closes the one before: nothing that needs the older one open may be asked and granted later."""
+def check_sessions(calls: Sequence[RecordedCall]) -> list[str]:
+    """Check that no session is treated as open after its node has started a newer one."""
     faults: list[str] = []
     newest: dict[str, int] = {}
     node_of = {call.session: call.node for call in calls if call.session is not None}
@@ -110,13 +110,13 @@ def judge_sessions(calls: Sequence[RecordedCall]) -> list[str]:
 
 
 def _sightings(call: RecordedCall) -> list[tuple[int, int]]:
-    """(when, session) in which its node knew itself to be."""
+    """Return the (time, session) pairs that this call shows for its node."""
     pairs = ((call.invoked_ns, call.session), (call.returned_ns, call.session_after))
     return [(at, session) for at, session in pairs if at is not None and session is not None]
 
 
 def _shown_open(call: RecordedCall) -> set[int]:
-    """Sessions that were open when this call took effect."""
+    """Return the sessions that must have been open when this call took effect."""
     if call.returned_ns is None:
         return set()
     found: set[int] = set()
@@ -128,12 +128,12 @@ def _shown_open(call: RecordedCall) -> set[int]:
 
 
 def _sessions(call: RecordedCall) -> Sessions:
-    """Which the call may have been applied under: the same before and after is that one."""
+    """Return the range of sessions under which the call may have been applied."""
     before, after = call.session, call.session_after
     if call.returned_ns is not None and before == after and before is not None:
         return exactly(before)
     needed = call.operation in NEEDS_OPEN_SESSION
-    return Sessions((before or 1) if needed else 0, FOR_EVER if call.returned_ns is None or after is None else after)
+    return Sessions((before or 1) if needed else 0, UNBOUNDED if call.returned_ns is None or after is None else after)
 
 
 def _per_key(call: RecordedCall) -> list[tuple[int, Request, Any]]:
@@ -141,18 +141,18 @@ def _per_key(call: RecordedCall) -> list[tuple[int, Request, Any]]:
     match call.operation:
         case "claim" | "release" | "fail":
             act = Act(call.operation)
-            asked = [(key, Request(act, sessions, number)) for key, number in arguments["pairs"]]
+            requests = [(key, Request(act, sessions, number)) for key, number in arguments["pairs"]]
         case "execute" if "pairs" in arguments:
-            asked = [(key, Request(Act.EXECUTE_CLAIMED, sessions, number)) for key, number in arguments["pairs"]]
+            requests = [(key, Request(Act.EXECUTE_CLAIMED, sessions, number)) for key, number in arguments["pairs"]]
         case "execute":
-            asked = [(key, Request(Act.EXECUTE, sessions)) for key in arguments["keys"]]
+            requests = [(key, Request(Act.EXECUTE, sessions)) for key in arguments["keys"]]
         case "is_executed":
-            asked = [(key, Request(Act.READ)) for key in arguments["keys"]]
+            requests = [(key, Request(Act.READ)) for key in arguments["keys"]]
         case "reserve" | "barrier":
             return []
         case other:
             raise ValueError(f"a history has a call of {other!r}, which no model knows")
     if call.returned_ns is None:
-        return [(key, request, UNANSWERED) for key, request in asked]
+        return [(key, request, UNANSWERED) for key, request in requests]
     answers = [tuple(answer) if isinstance(answer, list) else answer for answer in call.answer]
-    return [(key, request, answer) for (key, request), answer in zip(asked, answers, strict=True)]
+    return [(key, request, answer) for (key, request), answer in zip(requests, answers, strict=True)]

@@ -1,12 +1,12 @@
-"""One key of the ledger as a sequential specification, after the table of claims in docs/develop/consensus.md (pure).
+"""The sequential specification of one ledger key, for the linearizability checker.
 
-Written from the design and not on the ledger's code, so that the two can disagree. A key is executed or not, and has an entry or
-not: `after` (the attempt whose failure made the claimed record), `attempt`, the session that claimed it, and whether that claim stands,
-has ended by a failure, or was withdrawn. A caller does not know for sure under which session its call was applied (a call that meets a
-closed session goes out again in the next one), so a session is an interval, narrowed when an answer names it.
+It follows the table of claims in docs/develop/consensus.md and shares no code with the ledger. A key may be executed,
+and may have a claim entry: `after` (the failed attempt that produced the claimed record), `attempt`, the claiming
+session, and whether the claim is held, ended by a failure or released.
 
-Sessions belong to no key, yet *held*, *recover* and *late* depend on them. So the closing of a session is one more call in the
-history of each key, `Act.CLOSE`; `key_history.py` knows when it must have happened.
+A call that finds its session closed is sent again in the next one, so a caller does not always know which session
+applied. Sessions are therefore intervals, narrowed when an answer names one. The answers *held*, *recover* and *late*
+depend on whether a session is open, so `key_history.py` adds each closing to the history as `Act.CLOSE`.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from typing import Any, Final, NamedTuple
 
 from tests.chaos.linearizability.search import UNANSWERED
 
-FOR_EVER: Final = 1 << 62  # the highest session of a call that was never answered
+UNBOUNDED: Final = 1 << 62  # the highest possible session of an unanswered call
 
 
 class Sessions(NamedTuple):
-    """The call was applied under one of these; 0 is no session, never open."""
+    """The range of sessions under which a call may have been applied. 0 means no session and is never open."""
 
     lowest: int
     highest: int
@@ -73,7 +73,7 @@ class Key(NamedTuple):
     after: int = 0
     attempt: int = 0
     holder: Sessions = exactly(0)
-    disturbed: bool = False  # an attempt of this record before this one may have run
+    disturbed: bool = False  # an earlier attempt of this record may have run
     closed: frozenset[int] = frozenset([0])
 
     def surely_open(self, sessions: Sessions) -> bool:
@@ -85,8 +85,12 @@ class Key(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class KeyModel:
-    """The `Model` of one key. Answers: claim (kind, attempt, session), the kind "go", "recover", "held", "stale" or "executed"; release
-    and fail: whether it was this session's claim; execute "new", "already", "late" or "overtaken"; read: whether it is executed.
+    """The `Model` of one key. Its answers are:
+
+    - claim: (kind, attempt, session), where kind is "go", "recover", "held", "stale" or "executed"
+    - release and fail: whether this session held the claim
+    - execute: "new", "already", "late" or "overtaken"
+    - read: whether the key is executed
     """
 
     def initial(self) -> Key:
@@ -116,28 +120,28 @@ class KeyModel:
 
 
 def _claim(key: Key, request: Request, answer: Any) -> list[Key]:
-    """Each way in which the table lets this claim go on, then those that the answer fits."""
+    """Return the states after this claim that are consistent with its answer."""
     after = request.number
     if key.executed:
         return [key] if answer in (UNANSWERED, ("executed", 0, 0)) else []
     if key.phase is Phase.NO_ENTRY:
-        return _taken(key, request, answer, "go")
+        return _granted(key, request, answer, "go")
     if after < key.after or key.after < after < key.attempt:
-        return _left(key, answer, "stale")
+        return _denied(key, answer, "stale")
     match key.phase:
         case Phase.ENDED if after == key.after:
-            return _left(key, answer, "stale")
+            return _denied(key, answer, "stale")
         case Phase.ENDED:
-            return _taken(key, request, answer, "go")
+            return _granted(key, request, answer, "go")
         case Phase.RELEASED:
-            return _taken(key, request, answer, "recover" if key.disturbed else "go")
-    # a claim stands: whether it can be taken over depends on its session, of which less is known if it was never answered
-    held = [] if key.surely_closed(key.holder) else _left(key, answer, "held")
-    recover = [] if key.surely_open(key.holder) else _taken(key, request, answer, "recover")
+            return _granted(key, request, answer, "recover" if key.disturbed else "go")
+    # The key is claimed. A takeover depends on the holder's session, which is uncertain if that claim was unanswered.
+    held = [] if key.surely_closed(key.holder) else _denied(key, answer, "held")
+    recover = [] if key.surely_open(key.holder) else _granted(key, request, answer, "recover")
     return held + recover
 
 
-def _taken(key: Key, request: Request, answer: Any, kind: str) -> list[Key]:
+def _granted(key: Key, request: Request, answer: Any, kind: str) -> list[Key]:
     attempt = max(key.attempt, request.number) + 1
     sessions = request.sessions
     if answer is not UNANSWERED:
@@ -153,7 +157,7 @@ def _taken(key: Key, request: Request, answer: Any, kind: str) -> list[Key]:
     ]
 
 
-def _left(key: Key, answer: Any, kind: str) -> list[Key]:
+def _denied(key: Key, answer: Any, kind: str) -> list[Key]:
     if answer is UNANSWERED:
         return [key]
     if answer[:2] != (kind, key.attempt) or not key.holder.lowest <= answer[2] <= key.holder.highest:
@@ -164,7 +168,7 @@ def _left(key: Key, answer: Any, kind: str) -> list[Key]:
 
 
 def _end(key: Key, request: Request, answer: Any, phase: Phase) -> list[Key]:
-    """Only the session that holds the claim ends it, with its own attempt, while it is open."""
+    """Apply a release or fail. It succeeds only for the open session that holds this attempt."""
     found: list[Key] = []
     common = key.holder.both(request.sessions)
     mine = key.phase is Phase.HELD and key.attempt == request.number and not key.executed and common is not None
@@ -177,7 +181,7 @@ def _end(key: Key, request: Request, answer: Any, phase: Phase) -> list[Key]:
 
 
 def _execute(key: Key, request: Request, answer: Any) -> list[Key]:
-    """A run without a claim: its mark counts, unless it comes late and another session has an entry by now."""
+    """Apply a mark without a claim. It counts unless it is late and another session has since claimed the key."""
     if key.executed:
         return [key] if answer in (UNANSWERED, "already") else []
     found: list[Key] = []
@@ -195,13 +199,13 @@ def _execute(key: Key, request: Request, answer: Any) -> list[Key]:
 
 
 def _execute_claimed(key: Key, request: Request, answer: Any) -> list[Key]:
-    """The mark of one attempt counts whichever session brings it, as long as nobody has claimed the key since."""
+    """Apply the mark of an attempt. It counts from any session, unless the key has since been claimed again."""
     if key.executed:
         return [key] if answer in (UNANSWERED, "already") else []
     if key.phase is not Phase.NO_ENTRY and request.number < key.attempt:
         return [key] if answer in (UNANSWERED, "overtaken") else []
     if key.phase is not Phase.NO_ENTRY and request.number > key.attempt:
-        return []  # refused: never given out
+        return []  # refused, because that attempt was never granted
     sessions = [request.sessions] if key.phase is Phase.NO_ENTRY else [request.sessions, key.holder]
     may_be_new = not any(key.surely_closed(each) for each in sessions)
     may_be_late = not all(key.surely_open(each) for each in sessions)
@@ -211,5 +215,5 @@ def _execute_claimed(key: Key, request: Request, answer: Any) -> list[Key]:
 
 
 def _executed(key: Key) -> Key:
-    """Final: what was claimed no longer matters, and equal states are found equal."""
+    """Return the final state. Dropping the claim makes equivalent states compare equal."""
     return Key(executed=True, closed=key.closed)

@@ -1,8 +1,8 @@
-"""A second opinion on the history of each key: Porcupine searches, and the specification is written anew in `porcupine/key.go`.
+"""Checks key histories with Porcupine, against an independent specification in `porcupine/key.go`.
 
-`search.py` and `key_model.py` may be wrong in a way that hides a fault of the ledger. Here only the histories are the same
-(`key_histories`). Porcupine tries every placing of unanswered calls before it refuses a history, so a wrong one with eight of
-them may end as undecided; a right one does not.
+A bug in `search.py` or `key_model.py` could hide a bug in the ledger, so this checker shares only `key_histories` with
+them. Porcupine tries every placement of unanswered calls before it rejects a history, so an invalid history with eight
+of them may be undecided. A valid one is not.
 """
 
 from __future__ import annotations
@@ -19,17 +19,19 @@ from typing import Any
 import pytest
 
 from tests.chaos.linearizability.key_model import Act
-from tests.chaos.linearizability.search import UNANSWERED, Operation, Verdict
+from tests.chaos.linearizability.search import UNANSWERED, Operation, Status
 
 SOURCE = Path(__file__).with_name("porcupine")
-BUILD_S = 300.0  # the first time, with the module still to be fetched
-JUDGE_S = 120.0  # a storm takes less than one
+BUILD_S = 300.0  # the first build also downloads the module
+CHECK_TIMEOUT_S = 120.0  # a typical history takes less than a second
 
-VERDICTS = {"Ok": Verdict.LINEARIZABLE, "Illegal": Verdict.VIOLATED, "Unknown": Verdict.UNDECIDED}
+STATUSES = {"Ok": Status.LINEARIZABLE, "Illegal": Status.VIOLATED, "Unknown": Status.UNDECIDED}
 
 
-def judge_again(histories: Mapping[int, Sequence[Operation]], pictures: Path | None = None) -> dict[int, Verdict]:
-    """Key -> verdict. Into the folder `pictures` it draws each history that is wrong, as a page for a browser."""
+def check_with_porcupine(
+    histories: Mapping[int, Sequence[Operation]], pictures: Path | None = None
+) -> dict[int, Status]:
+    """Return the result for each key. An HTML visualization of each invalid history is written to `pictures`."""
     lines = [
         json.dumps({"Key": key, "Calls": [_recorded(operation) for operation in operations]})
         for key, operations in histories.items()
@@ -39,11 +41,11 @@ def judge_again(histories: Mapping[int, Sequence[Operation]], pictures: Path | N
         input="\n".join(lines),
         capture_output=True,
         text=True,
-        timeout=JUDGE_S,
+        timeout=CHECK_TIMEOUT_S,
         check=False,
     )
     assert done.returncode == 0, done.stderr
-    return {key: VERDICTS[json.loads(line)] for key, line in zip(histories, done.stdout.splitlines(), strict=True)}
+    return {key: STATUSES[json.loads(line)] for key, line in zip(histories, done.stdout.splitlines(), strict=True)}
 
 
 @functools.cache

@@ -1,15 +1,16 @@
-"""Could one copy, asked by one caller at a time, have given these answers? The search behind every history test (pure).
+"""A linearizability checker: could a single sequential `Model` have given the answers in this history?
 
-A history is linearizable when each answered call can be given one moment between its invocation and its return, so that the
-answers are those of a sequential `Model`. A call without an answer may have taken effect at any moment after its invocation, or
-never. The search is Wing and Gong's, in Lowe's just-in-time order: walk through the invocations and returns by time with the set of
-all configurations (state, which open calls have already taken effect); only when a call returns must it have taken effect, so only
-then are open calls tried, as few as possible. Depth-first with a memo, the usual form, was rejected: it explores every
-placing of every unanswered call before it finds the one answer that fits nowhere.
+A history is linearizable if each answered call can be assigned a moment between its invocation and its return so that
+the model gives the same answers. An unanswered call may have taken effect at any time after its invocation, or never.
 
-What keeps the set small: an unanswered call is an option, never a duty, so of two configurations that differ only in unanswered
-calls used up, the one that used fewer replaces the other; and of two equal unanswered calls only the older is tried.
-A search that grows beyond its bound ends as UNDECIDED, which a test must treat as a failure.
+This is Wing and Gong's search in Lowe's just-in-time order. It walks through the history by time and keeps the set of
+possible configurations: a state, and the open calls that have already taken effect. Open calls are tried only when a
+call returns. The usual memoized depth-first search would try every placement of every unanswered call before it reached
+an impossible answer.
+
+Unanswered calls are optional, which allows two kinds of pruning. A configuration that has used a subset of another's
+unanswered calls replaces it, and of two equal unanswered calls only the older is tried. A search that exceeds its
+limits is UNDECIDED, which tests must treat as a failure.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, TypeVar
 
-OPEN_CALLS_MAX: Final = 30  # each may double the configurations: more of them prove nothing in finite time
+OPEN_CALLS_MAX: Final = 30  # each unanswered call can double the number of configurations
 CONFIGURATIONS_MAX: Final = 200_000  # a few hundred MB, half a minute
 
 
@@ -52,85 +53,89 @@ State = TypeVar("State", bound=Hashable)
 
 
 class Model(Protocol[State]):
-    """The sequential specification. `step` lists every state that may follow; none: this answer is wrong in this state.
+    """A sequential specification. `step` returns every possible next state, or none if the answer is impossible.
 
-    With `UNANSWERED` it lists what the call may have done, whatever it would have answered.
+    With `UNANSWERED`, it returns the next states for all possible answers.
     """
 
     def initial(self) -> State: ...
-    def is_read(self, request: Any) -> bool: ...  # changes nothing: unanswered, it tells nothing
+    def is_read(self, request: Any) -> bool: ...  # an unanswered read can be ignored
     def step(self, state: State, request: Any, answer: Any) -> Iterable[State]: ...
 
 
-class Verdict(enum.Enum):
+class Status(enum.Enum):
     LINEARIZABLE = "linearizable"
     VIOLATED = "violated"
     UNDECIDED = "undecided"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Judgement:
-    verdict: Verdict
-    reason: str = ""  # a sentence, unless linearizable
+class CheckResult:
+    status: Status
+    reason: str = ""  # empty if linearizable
 
     @property
     def good(self) -> bool:
-        return self.verdict is Verdict.LINEARIZABLE
+        return self.status is Status.LINEARIZABLE
 
 
-def judge(
+def check_linearizable(
     operations: Sequence[Operation],
     model: Model[State],
     *,
     open_calls_max: int = OPEN_CALLS_MAX,
     configurations_max: int = CONFIGURATIONS_MAX,
-) -> Judgement:
-    """Whether `operations`, in any order, are a linearizable history of `model`."""
+) -> CheckResult:
+    """Check whether `operations`, given in any order, are a linearizable history of `model`."""
     unanswered = [one for one in operations if one.returned is None and not model.is_read(one.request)]
     if len(unanswered) > open_calls_max:
-        return Judgement(
-            verdict=Verdict.UNDECIDED,
+        return CheckResult(
+            status=Status.UNDECIDED,
             reason=f"{len(unanswered)} calls were never answered, {open_calls_max} can be judged: "
             "use more keys, or longer deadlines",
         )
     calls = sorted([*unanswered, *(one for one in operations if one.returned is not None)], key=lambda one: one.invoked)
     search = _Search(calls, model, configurations_max)
-    for _, place in sorted(_returns(calls)):
-        if not search.call_returns(place):
-            return search.failure(place)
-    return Judgement(verdict=Verdict.LINEARIZABLE)
+    for _, index in sorted(_returns(calls)):
+        if not search.call_returns(index):
+            return search.failure(index)
+    return CheckResult(status=Status.LINEARIZABLE)
 
 
 def _returns(calls: Sequence[Operation]) -> list[tuple[int, int]]:
-    return [(one.returned, place) for place, one in enumerate(calls) if one.returned is not None]
+    return [(one.returned, index) for index, one in enumerate(calls) if one.returned is not None]
 
 
 class _Search:
-    """`configurations`: (state, taken answered calls) -> the smallest sets of taken unanswered calls. Sets are bit masks."""
+    """The state of one search.
+
+    `_configurations` maps (state, answered calls that took effect) to the minimal sets of unanswered calls that took
+    effect. Sets of calls are bit masks.
+    """
 
     def __init__(self, calls: Sequence[Operation], model: Model[Any], configurations_max: int) -> None:
         self._calls, self._model, self._max = calls, model, configurations_max
         self._invoked = 0  # calls[:_invoked] are invoked at the time reached
-        self._open: list[int] = []  # places of invoked calls that have not returned
+        self._open: list[int] = []  # indexes of the invoked calls that have not returned
         self._configurations: dict[tuple[Any, int], list[int]] = {(model.initial(), 0): [0]}
         self._too_many = False
         self._before: list[Any] = []
 
-    def call_returns(self, place: int) -> bool:
-        """Goes on to the return of this call; False when no configuration is left, or too many are."""
-        now = self._calls[place].returned
+    def call_returns(self, index: int) -> bool:
+        """Advance to the return of this call. Return False if no configuration is left, or there are too many."""
+        now = self._calls[index].returned
         assert now is not None
         while self._invoked < len(self._calls) and self._calls[self._invoked].invoked <= now:
             self._open.append(self._invoked)
             self._invoked += 1
         self._before = [state for state, _ in self._configurations]
-        self._configurations = self._taken(place)
-        self._open.remove(place)
+        self._configurations = self._after_effect_of(index)
+        self._open.remove(index)
         return bool(self._configurations) and not self._too_many
 
-    def _taken(self, place: int) -> dict[tuple[Any, int], list[int]]:
-        """All configurations, from the present ones, in which the call at `place` has just taken effect or had before."""
-        bit = 1 << place
+    def _after_effect_of(self, index: int) -> dict[tuple[Any, int], list[int]]:
+        """Return the reachable configurations in which the call at `index` has taken effect."""
+        bit = 1 << index
         done: dict[tuple[Any, int], list[int]] = {}
         seen: dict[tuple[Any, int], list[int]] = {}
         todo = [
@@ -156,8 +161,8 @@ class _Search:
     def _successors(self, state: Any, answered: int, options: int) -> list[tuple[Any, int, int]]:
         found: list[tuple[Any, int, int]] = []
         tried: set[Hashable] = set()
-        for place in self._open:
-            bit, call = 1 << place, self._calls[place]
+        for index in self._open:
+            bit, call = 1 << index, self._calls[index]
             if (answered | options) & bit:
                 continue
             if call.returned is not None:
@@ -170,22 +175,22 @@ class _Search:
                         found.append((after, answered, options | bit))
         return found
 
-    def failure(self, place: int) -> Judgement:
+    def failure(self, index: int) -> CheckResult:
         if self._too_many:
-            return Judgement(
-                verdict=Verdict.UNDECIDED,
-                reason=f"more than {self._max} configurations at {self._calls[place]}: the history is too entangled",
+            return CheckResult(
+                status=Status.UNDECIDED,
+                reason=f"more than {self._max} configurations at {self._calls[index]}: the history is too entangled",
             )
         states = "; ".join(sorted({str(state) for state in self._before})[:5])
         others = "; ".join(str(self._calls[one]) for one in self._open[-5:])
-        return Judgement(
-            verdict=Verdict.VIOLATED,
-            reason=f"no order explains {self._calls[place]}. Possible states before it: {states}. Open beside it: {others or 'nothing'}",
+        return CheckResult(
+            status=Status.VIOLATED,
+            reason=f"no order explains {self._calls[index]}. Possible states before it: {states}. Open beside it: {others or 'nothing'}",
         )
 
 
 def _keep_smallest(sets: dict[tuple[Any, int], list[int]], configuration: tuple[Any, int], options: int) -> bool:
-    """False when a set that used up no more is known; else `options` takes the place of those that used up more."""
+    """Add `options` and remove its supersets. Return False instead if a subset of it is already known."""
     known = sets.setdefault(configuration, [])
     if any(one & options == one for one in known):
         return False

@@ -1,5 +1,7 @@
-"""A year in the life of a cluster, in some minutes: it grows, is updated, loses disks, moves, and shrinks. Before each step work is left
-waiting; after it, files that handlers wrote say that nothing accepted was lost and no effect was there twice."""
+"""A year of operations in a few minutes: a cluster grows, is upgraded, loses disks, moves and shrinks.
+
+Tasks are submitted before each step. Afterwards, their effect files must show that each guarantee held.
+"""
 
 from __future__ import annotations
 
@@ -23,20 +25,20 @@ pytestmark = [pytest.mark.chaos, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 QUORATE = Path(sys.executable).with_name("quorate")
 GUARANTEES = ("at_least_once", "exactly_once", "at_most_once")
-TASKS = 20  # of each guarantee, in each step
-DELAY_S = 3.0  # of a third of them
+TASKS = 20  # per guarantee and step
+DELAY_S = 3.0  # for a third of the tasks
 WITHIN_S = 120.0
 
 
-def run(*words: object) -> str:
-    command = [str(word) for word in (QUORATE, *words)]
+def run(*arguments: object) -> str:
+    command = [str(argument) for argument in (QUORATE, *arguments)]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False)
     assert ended.returncode == 0, ended.stderr
     return ended.stdout
 
 
-def quorate(*words: object) -> Any:
-    return json.loads(run(*words, "--json"))
+def quorate(*arguments: object) -> Any:
+    return json.loads(run(*arguments, "--json"))
 
 
 class Year:
@@ -55,7 +57,7 @@ class Year:
         return ",".join(node.api for node in self.nodes if node.is_running)
 
     def add(self, version: str = "today", *, founder: str = "") -> VersionedNode:
-        """A new machine. `founder`: whom it asks to be let in; without one it founds the cluster."""
+        """Start a node. It joins through the peer address `founder`, or founds the cluster if that is empty."""
         listen, api = free_addresses(2)
         quorate("certs", "node", listen, "--dir", self.tls)
         options = [*self.kafka, "--tls-dir", str(self.tls), "--peers", founder or listen]
@@ -74,22 +76,22 @@ class Year:
         running = {node.listen for node in self.nodes if node.is_running}
         self.until(lambda view: view.ready, running)
 
-    def until(self, is_so: Callable[[Any], bool], listens: set[str]) -> None:
+    def until(self, condition: Callable[[Any], bool], listens: set[str]) -> None:
         deadline = time.monotonic() + WITHIN_S
         with Client(self.api, timeout_s=WITHIN_S) as client:
-            while not listens <= {view.peer for view in client.nodes() if is_so(view)}:
+            while not listens <= {view.peer for view in client.nodes() if condition(view)}:
                 assert time.monotonic() < deadline, "\n".join(node.last_words() for node in self.nodes)
                 time.sleep(0.2)
 
-    def leave_work(self) -> None:
-        """Some of it runs at once, some while the next step is under way."""
+    def submit_tasks(self) -> None:
+        """Submit tasks, some of them delayed so that they are due during the next step."""
         with Client(self.api, timeout_s=WITHIN_S) as client:
             for guarantee, keys in self._keys.items():
                 for delay_s, tasks in ((0.0, TASKS - TASKS // 3), (DELAY_S, TASKS // 3)):
-                    given = client.options(delay_s=delay_s).submit_many(guarantee, [(str(self._effects),)] * tasks)
-                    keys += given.keys
+                    group = client.options(delay_s=delay_s).submit_many(guarantee, [(str(self._effects),)] * tasks)
+                    keys += group.keys
 
-    def judge(self) -> None:
+    def check_effects(self) -> None:
         self.await_ready()
         with Client(self.api, timeout_s=WITHIN_S) as client:
             client.wait([key for keys in self._keys.values() for key in keys], WITHIN_S)
@@ -105,9 +107,9 @@ class Year:
 
 @pytest.fixture
 def year(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[Year]:
-    begun = Year(tmp_path, kafka, topic_prefix)
-    yield begun
-    for node in begun.nodes:
+    cluster = Year(tmp_path, kafka, topic_prefix)
+    yield cluster
+    for node in cluster.nodes:
         node.kill()
 
 
@@ -115,13 +117,13 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     # January: one node of release 0.1
     first = year.add("0.1")
     year.await_ready()
-    year.leave_work()
+    year.submit_tasks()
 
-    # February: it is updated
+    # February: it is upgraded
     first.stop()
     first.start()
-    year.judge()
-    year.leave_work()
+    year.check_effects()
+    year.submit_tasks()
 
     # March: the cluster grows to three members, and to twelve nodes, of which five vote
     for _ in range(2):
@@ -129,18 +131,18 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     others = [year.add(founder=first.listen) for _ in range(9)]
     year.await_ready()
     quorate("member", "promote", others[0].listen, others[1].listen, "--api", year.api)
-    year.judge()
-    year.leave_work()
+    year.check_effects()
+    year.submit_tasks()
 
     # May: a member loses its disk
     member = year.nodes[1]
     member.kill()
     shutil.rmtree(member.data_dir)
     member.start()
-    year.judge()
-    year.leave_work()
+    year.check_effects()
+    year.submit_tasks()
 
-    # July: three of five members are lost for good, and a survivor goes on with new companions
+    # July: three of five voters are lost permanently, and the cluster is restored from a survivor
     lost, (survivor, *others) = year.nodes[:3], year.nodes[3:]
     for node in lost:
         node.kill()
@@ -155,30 +157,30 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     year.nodes = [survivor]
     for _ in range(2):
         quorate("member", "add", year.add(founder=survivor.listen).listen, "--api", year.api)
-    year.judge()
-    year.leave_work()
+    year.check_effects()
+    year.submit_tasks()
 
-    # September: the members move to other addresses, and two nodes work without a vote
+    # September: the voters move to other addresses, and two non-voting nodes join
     helping = [year.add(founder=survivor.listen) for _ in range(2)]
     for node in [node for node in year.nodes if node not in helping]:
         quorate("member", "add", year.add(founder=node.listen).listen, "--api", year.api)
         quorate("member", "remove", node.listen, "--api", year.api)
         year.retire(node)
-    year.judge()
-    year.leave_work()
+    year.check_effects()
+    year.submit_tasks()
 
-    # November: certificates are renewed, and nobody restarts
+    # November: certificates are renewed without a restart
     with Client(year.api) as client:
         ends = {view.peer: view.certificate_ends for view in client.nodes()}
     for listen in ends:
         quorate("certs", "node", listen, "--dir", year.tls, "--overwrite")
     year.until(lambda view: view.certificate_ends != ends[view.peer], set(ends))
-    year.judge()
-    year.leave_work()
+    year.check_effects()
+    year.submit_tasks()
 
     # December: three nodes are enough
     year.retire(*helping)
-    year.judge()
+    year.check_effects()
     members = quorate("member", "list", "--api", year.api)
     assert sorted(one["node"] for one in members) == sorted(node.listen for node in year.nodes)
     assert len(members) == 3

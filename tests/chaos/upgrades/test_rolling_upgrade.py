@@ -38,12 +38,12 @@ def members(release: str, kafka: str, topic_prefix: str, tmp_path: Path) -> Iter
     released = unpack_release(release, tmp_path / "released")
     addresses = free_addresses(6)
     options = ["--peers", ",".join(addresses[:3]), "--kafka", kafka, "--prefix", topic_prefix]
-    made = [
+    created = [
         VersionedNode(tmp_path / f"n{number}", released, addresses[number], addresses[3 + number], options)
         for number in range(3)
     ]
-    yield made
-    for member in made:
+    yield created
+    for member in created:
         member.stop()
 
 
@@ -169,8 +169,8 @@ def test_a_node_of_0_2_is_given_nothing_that_it_cannot_read(kafka: str, topic_pr
             group = client.submit_many("in_berlin", [(moment,)] * 200)
             group.wait(WITHIN_S)
             assert [node.name for node in client.nodes() if node.counters["done"]] == [old.name]
-        words = [sys.executable, "-c", OLD_CLIENT, str(released), old.api, *map(str, group.keys)]
-        assert subprocess.check_output(words, cwd=released, text=True) == "2026-07-01T10:00:00+02:00\n"
+        arguments = [sys.executable, "-c", OLD_CLIENT, str(released), old.api, *map(str, group.keys)]
+        assert subprocess.check_output(arguments, cwd=released, text=True) == "2026-07-01T10:00:00+02:00\n"
     finally:
         old.kill()
         new.kill()

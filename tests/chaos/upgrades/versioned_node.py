@@ -44,8 +44,8 @@ class VersionedNode:
             "0.2": ("quorate.cluster.cli.main", released),
             "today": ("quorate.cluster.cli.main", ROOT),
         }
-        self._words = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
-        self._words += ["--handlers", "rolling", "--workers", "1", *options]
+        self._arguments = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
+        self._arguments += ["--handlers", "rolling", "--workers", "1", *options]
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -57,7 +57,7 @@ class VersionedNode:
         paths = f"{path}{os.pathsep}{self._handlers}"
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", module, *self._words],
+                [sys.executable, "-m", module, *self._arguments],
                 cwd=path,
                 env={**os.environ, "PYTHONPATH": paths},
                 stdout=log,

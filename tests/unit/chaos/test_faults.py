@@ -94,9 +94,9 @@ def test_a_plan_is_a_function_of_its_seed_and_ends_in_time() -> None:
 def test_plans_have_every_kind_of_fault() -> None:
     faults = [planned.fault for seed in range(20) for planned in plan(seed, nodes=3, duration_s=30)]
     assert {type(fault) for fault in faults} == {Kill, Pause, Isolate, Split, Slow, Reset}
-    killed = {len(fault.places) for fault in faults if isinstance(fault, Kill)}
+    killed = {len(fault.node_indexes) for fault in faults if isinstance(fault, Kill)}
     assert killed == {1, 2, 3}
-    assert any(isinstance(fault, Kill) and fault.places == (LEADER,) for fault in faults)
+    assert any(isinstance(fault, Kill) and fault.node_indexes == (LEADER,) for fault in faults)
     assert any(isinstance(fault, Isolate) and not fault.inward for fault in faults)
 
 
@@ -114,20 +114,20 @@ def test_the_longest_pause_is_as_asked() -> None:
 def test_rules_of_overlapping_faults_join() -> None:
     nodes = ["a", "b", "c"]
     assert set(rules_of([], nodes).values()) == {PASS}
-    inward = rules_of([Isolate(place=0, outward=False)], nodes)
+    inward = rules_of([Isolate(node_index=0, outward=False)], nodes)
     assert [pair for pair, rule in inward.items() if rule == CUT] == [("b", "a"), ("c", "a")]
-    outward = rules_of([Isolate(place=0, inward=False)], nodes)
+    outward = rules_of([Isolate(node_index=0, inward=False)], nodes)
     assert [pair for pair, rule in outward.items() if rule == CUT] == [("a", "b"), ("a", "c")]
-    split = rules_of([Split(places=(0, 1))], nodes)
+    split = rules_of([Split(node_indexes=(0, 1))], nodes)
     assert {pair for pair, rule in split.items() if rule == PASS} == {("a", "b"), ("b", "a")}
-    both = rules_of([Slow(place=0, rule=SLOW), Isolate(place=1)], nodes)
+    both = rules_of([Slow(node_index=0, rule=SLOW), Isolate(node_index=1)], nodes)
     assert both["a", "c"] == SLOW
     assert both["a", "b"] == CUT
     assert both["b", "c"] == CUT
 
 
 def test_a_killed_node_is_started_when_the_last_fault_that_kills_it_ends(storm: Storm) -> None:
-    assert storm.run((0, 6, Kill(places=(0,))), (3, 10, Kill(places=(0, 1)))) == [
+    assert storm.run((0, 6, Kill(node_indexes=(0,))), (3, 10, Kill(node_indexes=(0, 1)))) == [
         "kill a",
         "kill b",
         "start a",
@@ -136,7 +136,7 @@ def test_a_killed_node_is_started_when_the_last_fault_that_kills_it_ends(storm: 
 
 
 def test_a_paused_node_may_be_killed_and_is_paused_again_after_its_start(storm: Storm) -> None:
-    assert storm.run((0, 10, Pause(place=0)), (3, 6, Kill(places=(0,)))) == [
+    assert storm.run((0, 10, Pause(node_index=0)), (3, 6, Kill(node_indexes=(0,)))) == [
         "pause a",
         "kill a",
         "start a",
@@ -146,14 +146,14 @@ def test_a_paused_node_may_be_killed_and_is_paused_again_after_its_start(storm: 
 
 
 def test_the_leader_is_who_leads_when_the_fault_begins(storm: Storm) -> None:
-    assert storm.run((0, 2, Kill(places=(LEADER,)))) == ["kill b", "start b"]
-    assert "places=(1,)" in storm.driver.log[0]
+    assert storm.run((0, 2, Kill(node_indexes=(LEADER,)))) == ["kill b", "start b"]
+    assert "node_indexes=(1,)" in storm.driver.log[0]
 
 
 def test_a_storm_that_is_stopped_heals_at_once(storm: Storm) -> None:
     stop = threading.Event()
     stop.set()
-    storm.driver.run([Planned(fault=Kill(places=(0,)), at_s=0.0, lasts_s=3600.0)], stop=stop)
+    storm.driver.run([Planned(fault=Kill(node_indexes=(0,)), at_s=0.0, lasts_s=3600.0)], stop=stop)
     assert all(node.up and not node.stopped for node in storm.nodes)
 
 

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from quorate.consensus import OutcomeUnknown, Refused
 from tests.chaos.key_service.line_process import ENVIRONMENT
-from tests.chaos.linearizability.blocks import judge_blocks
+from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.history import HistoryDamaged, RecordedCall, Recorder, read_history
 
 pytestmark = pytest.mark.unit
@@ -127,7 +127,7 @@ def test_a_history_of_several_lives_is_one_by_time(tmp_path: Path) -> None:
 
 def test_good_blocks_have_no_fault_also_with_a_hole_of_an_unanswered_call() -> None:
     history = [block(1, 11, 0, 5), block(21, 31, 2, 9), block(31, 36, 10, 11)]
-    assert judge_blocks([*history, block(0, 0, 1, None, count=10)]) == []
+    assert check_blocks([*history, block(0, 0, 1, None, count=10)]) == []
 
 
 @pytest.mark.parametrize(
@@ -147,7 +147,7 @@ def test_good_blocks_have_no_fault_also_with_a_hole_of_an_unanswered_call() -> N
     ids=["doubled", "overlapping", "falling", "hole", "hole of another size", "second hole", "short"],
 )
 def test_a_broken_counter_is_refused(history: list[RecordedCall], fault: str) -> None:
-    faults = judge_blocks(history)
+    faults = check_blocks(history)
     assert any(fault in sentence for sentence in faults), faults
 
 
@@ -159,4 +159,4 @@ def test_what_a_true_counter_answers_is_never_refused(calls: list[tuple[int, boo
         history.append(block(next_key, next_key + count, times[0] + 100, times[1] and times[1] + 100))
         next_key += count
     random.shuffle(history)  # type: ignore[attr-defined]
-    assert judge_blocks(history) == []
+    assert check_blocks(history) == []

@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.chaos.linearizability.history import RecordedCall
-from tests.chaos.linearizability.key_history import judge_keys, key_histories
+from tests.chaos.linearizability.key_history import check_keys, key_histories
 from tests.chaos.linearizability.key_model import Act, KeyModel, Request, Sessions, exactly
-from tests.chaos.linearizability.search import UNANSWERED, Operation, judge
+from tests.chaos.linearizability.search import UNANSWERED, Operation, check_linearizable
 from tests.unit.chaos.test_linearizability import explained_by_some_order
 
 pytestmark = pytest.mark.unit
@@ -66,7 +66,7 @@ class Story:
         return self.call(session, "is_executed", {"keys": [KEY]}, [answer], **more)
 
     def faults(self) -> tuple[str, ...]:
-        return judge_keys(self.calls).faults
+        return check_keys(self.calls).faults
 
 
 HONEST = {
@@ -217,4 +217,4 @@ def operations(draw: st.DrawFn) -> Operation:
 @given(st.lists(operations(), max_size=5))
 @settings(max_examples=2000)
 def test_the_search_agrees_with_the_definition_on_keys(history: list[Operation]) -> None:
-    assert judge(history, KeyModel()).good == explained_by_some_order(history, KeyModel())
+    assert check_linearizable(history, KeyModel()).good == explained_by_some_order(history, KeyModel())

@@ -16,9 +16,9 @@ from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.operations import Operation
-from tests.chaos.linearizability.blocks import judge_blocks
+from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.history import RecordedCall
-from tests.chaos.linearizability.key_history import judge_keys
+from tests.chaos.linearizability.key_history import check_keys
 
 pytestmark = pytest.mark.unit
 
@@ -190,5 +190,5 @@ def test_what_the_ledger_answers_is_believed(steps: list[dict[str, Any]]) -> Non
     for step in steps:
         take(world, **step)
     history = world.history()
-    assert judge_keys(history).faults == ()
-    assert judge_blocks(history) == []
+    assert check_keys(history).faults == ()
+    assert check_blocks(history) == []

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from tests.chaos.linearizability.search import UNANSWERED, Model, Operation, Verdict, judge
+from tests.chaos.linearizability.search import UNANSWERED, Model, Operation, Status, check_linearizable
 
 pytestmark = pytest.mark.unit
 
@@ -70,28 +70,32 @@ def _is_legal(order: Sequence[Operation], model: Model[Any]) -> bool:
 
 def test_overlapping_calls_may_take_effect_in_either_order() -> None:
     history = [called(0, 10, "write", 1), called(0, 10, "write", 2), called(11, 12, "read", answer=1)]
-    assert judge(history, Register()).good
+    assert check_linearizable(history, Register()).good
 
 
 def test_a_stale_read_is_refused_and_named() -> None:
     history = [called(0, 1, "write", 1), called(2, 3, "read", answer=0)]
 
-    judgement = judge(history, Register())
+    result = check_linearizable(history, Register())
 
-    assert judgement.verdict is Verdict.VIOLATED
-    assert "('read',)" in judgement.reason
+    assert result.status is Status.VIOLATED
+    assert "('read',)" in result.reason
 
 
 def test_two_reads_may_not_see_a_value_come_and_go() -> None:
     write = called(0, None, "write", 1)
-    assert judge([write, called(1, 2, "read", answer=0), called(3, 4, "read", answer=1)], Register()).good
-    assert not judge([write, called(1, 2, "read", answer=1), called(3, 4, "read", answer=0)], Register()).good
+    assert check_linearizable([write, called(1, 2, "read", answer=0), called(3, 4, "read", answer=1)], Register()).good
+    assert not check_linearizable(
+        [write, called(1, 2, "read", answer=1), called(3, 4, "read", answer=0)], Register()
+    ).good
 
 
 def test_an_unanswered_call_may_take_effect_long_after_or_never() -> None:
     lost = called(0, None, "write", 7)
-    assert judge([lost, called(1, 2, "read", answer=0)], Register()).good
-    assert judge([lost, called(1, 2, "read", answer=0), called(900, 901, "read", answer=7)], Register()).good
+    assert check_linearizable([lost, called(1, 2, "read", answer=0)], Register()).good
+    assert check_linearizable(
+        [lost, called(1, 2, "read", answer=0), called(900, 901, "read", answer=7)], Register()
+    ).good
 
 
 def test_an_unanswered_call_takes_effect_at_most_once() -> None:
@@ -100,29 +104,31 @@ def test_an_unanswered_call_takes_effect_at_most_once() -> None:
         called(1, 2, "swap", 7, 0, answer=True),
         called(3, 4, "swap", 7, 0, answer=True),
     ]
-    assert not judge(history, Register()).good
-    assert judge([*history, called(0, None, "swap", 0, 7)], Register()).good
+    assert not check_linearizable(history, Register()).good
+    assert check_linearizable([*history, called(0, None, "swap", 0, 7)], Register()).good
 
 
 def test_more_unanswered_calls_than_can_be_judged_are_undecided() -> None:
     history = [called(at, None, "write", at) for at in range(31)]
 
-    judgement = judge(history, Register())
+    result = check_linearizable(history, Register())
 
-    assert judgement.verdict is Verdict.UNDECIDED
-    assert not judgement.good
+    assert result.status is Status.UNDECIDED
+    assert not result.good
 
 
 def test_a_search_that_grows_too_large_is_undecided() -> None:
     history = [called(0, 100, "swap", n, n + 1, answer=False) for n in range(10, 20)]
-    assert judge(history, Register(), configurations_max=20).verdict is Verdict.UNDECIDED
+    assert check_linearizable(history, Register(), configurations_max=20).status is Status.UNDECIDED
 
 
 def test_thirty_unanswered_writes_are_judged_in_time_also_when_the_history_is_wrong() -> None:
     writes = [called(at, None, "write", at % 5 + 1) for at in range(30)]
     reads = [called(100 + 2 * at, 101 + 2 * at, "read", answer=at % 5 + 1) for at in range(30)]
-    assert judge([*writes, *reads], Register()).good
-    assert judge([*writes, *reads, called(200, 201, "read", answer=9)], Register()).verdict is Verdict.VIOLATED
+    assert check_linearizable([*writes, *reads], Register()).good
+    assert (
+        check_linearizable([*writes, *reads, called(200, 201, "read", answer=9)], Register()).status is Status.VIOLATED
+    )
 
 
 def test_an_answer_without_a_return_is_no_operation() -> None:
@@ -151,4 +157,4 @@ def operations(draw: st.DrawFn) -> Operation:
 @settings(max_examples=2000)
 @example([called(0, 1, "write", 1), called(1, 2, "read", answer=0)])
 def test_the_search_agrees_with_the_definition(history: list[Operation]) -> None:
-    assert judge(history, Register()).good == explained_by_some_order(history, Register())
+    assert check_linearizable(history, Register()).good == explained_by_some_order(history, Register())
