@@ -1,4 +1,7 @@
-"""What befalls the nodes of a simulated cluster, and what the group, the leader and the operator do about it."""
+"""Fault injection for the task lifecycle simulation, and models of what reacts to faults.
+
+Those are partition assignment, the leader's closing of expired sessions, and an operator who resolves doubt.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,8 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordPlace
 from quorate.consensus import Decision, operations
 from quorate.consensus.operations import Operation
-from tests.claims.node import LEASE_S, MARGIN_S, Life
-from tests.claims.plan import BLOWS, FAULTS_S, Blow
+from tests.claims.node import LEASE_S, MARGIN_S, SimNode
+from tests.claims.plan import FAULT_KINDS, FAULTS_S, FaultKind
 
 if TYPE_CHECKING:
     from tests.claims.world import World
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
 
 class Faults:
     def __init__(self, world: World) -> None:
-        self.world, self.plan, self.chance = world, world.plan, world.chance
+        self.world, self.plan, self.rng = world, world.plan, world.rng
         self._assignments = 0
 
     def begin(self) -> None:
@@ -25,125 +28,125 @@ class Faults:
             self.assign(number)
         self.leader()
         self.operator()
-        self.world.act(self.fault, self.chance.expovariate(1 / self.plan.fault_every_s))
-        self.world.act(self.world.calm, FAULTS_S)
+        self.world.schedule(self.fault, self.rng.expovariate(1 / self.plan.fault_every_s))
+        self.world.schedule(self.world.end_faults, FAULTS_S)
 
     def fault(self) -> None:
-        if self.world.is_calm:
+        if self.world.faults_ended:
             return
-        self.world.act(self.fault, self.world.now + self.chance.expovariate(1 / self.plan.fault_every_s))
-        alive = [life for life in self.world.lives if life.is_alive]
-        if alive and self.chance.random() < 0.05:
-            for life in alive:
-                self.kill(life)
+        self.world.schedule(self.fault, self.world.now + self.rng.expovariate(1 / self.plan.fault_every_s))
+        alive = [node for node in self.world.nodes if node.is_alive]
+        if alive and self.rng.random() < 0.05:
+            for node in alive:
+                self.kill(node)
         elif alive:
-            self.strike(self.chance.choice(alive))
+            self.inject_random(self.rng.choice(alive))
 
-    def strike(self, life: Life) -> None:
-        lasts_s = self.chance.choice(self.plan.lasts_s) * self.chance.random()
-        self.blow(life, self.chance.choices(BLOWS, self.plan.blows)[0], lasts_s)
+    def inject_random(self, node: SimNode) -> None:
+        lasts_s = self.rng.choice(self.plan.lasts_s) * self.rng.random()
+        self.inject(node, self.rng.choices(FAULT_KINDS, self.plan.fault_weights)[0], lasts_s)
 
-    def blow(self, life: Life, blow: Blow, lasts_s: float) -> None:
+    def inject(self, node: SimNode, fault_kind: FaultKind, lasts_s: float) -> None:
         now = self.world.now
-        self.world.trace(f"{life}: {blow.value}, {lasts_s:.1f} s")
-        match blow:
-            case Blow.KILL:
-                self.kill(life)
-            case Blow.PAUSE:
-                life.paused_until = now + lasts_s
-                self._expel_after(life, lasts_s)
-            case Blow.CUT:
-                life.cut_until = now + lasts_s
-                self._expel_after(life, lasts_s)
-            case Blow.MOVE:
-                owned = [number for number, each in enumerate(self.world.kafka.partitions) if each.owner is life]
+        self.world.trace(f"{node}: {fault_kind.value}, {lasts_s:.1f} s")
+        match fault_kind:
+            case FaultKind.KILL:
+                self.kill(node)
+            case FaultKind.PAUSE:
+                node.paused_until = now + lasts_s
+                self._expel_after(node, lasts_s)
+            case FaultKind.CUT:
+                node.cut_until = now + lasts_s
+                self._expel_after(node, lasts_s)
+            case FaultKind.MOVE:
+                owned = [number for number, each in enumerate(self.world.kafka.partitions) if each.owner is node]
                 if owned:
-                    self.move(self.chance.choice(owned))
-            case Blow.STOP:
-                life.stop_node()
+                    self.move(self.rng.choice(owned))
+            case FaultKind.STOP:
+                node.stop_node()
 
-    # -- the group
+    # -- partition assignment
 
     def assign(self, number: int) -> None:
-        """To any member that the group knows."""
-        members = [each for each in self.world.lives if each.is_alive and not (each.is_expelled or each.is_stopping)]
+        """Assign a partition to a random live member."""
+        members = [each for each in self.world.nodes if each.is_alive and not (each.is_expelled or each.is_stopping)]
         if not members:
-            self.world.act(lambda: self.assign(number), self.world.now + 1.0)
+            self.world.schedule(lambda: self.assign(number), self.world.now + 1.0)
             return
         self._assignments += 1
-        life = self.world.kafka.partitions[number].owner = self.chance.choice(members)
+        node = self.world.kafka.partitions[number].owner = self.rng.choice(members)
         place = RecordPlace(QueueId("h"), "t", number, self._assignments)
 
-        def told() -> None:
-            if self.world.kafka.partitions[number].owner is life and not life.is_stopping:
-                life.reader.assigned(number, place)
+        def notify() -> None:
+            if self.world.kafka.partitions[number].owner is node and not node.is_stopping:
+                node.reader.assigned(number, place)
 
-        self.world.act(told, life=life)
+        self.world.schedule(notify, node=node)
 
     def move(self, number: int) -> None:
-        """A rebalance with the consent of the owner, who commits what is completed, or has not come to it."""
-        life = self.world.kafka.partitions[number].owner
-        if life is None:
+        """Move a partition gracefully. Its owner may or may not commit its completed offsets first."""
+        node = self.world.kafka.partitions[number].owner
+        if node is None:
             return
 
         def revoke() -> None:
-            if self.world.kafka.partitions[number].owner is life:
-                if self.chance.random() < 0.7 and life.cut_until <= self.world.now:
-                    life.reader.commit()
-                life.reader.revoked(number)
+            if self.world.kafka.partitions[number].owner is node:
+                if self.rng.random() < 0.7 and node.cut_until <= self.world.now:
+                    node.reader.commit()
+                node.reader.revoked(number)
                 self.assign(number)
 
-        self.world.act(revoke, life=life)
+        self.world.schedule(revoke, node=node)
 
-    def _expel_after(self, life: Life, lasts_s: float) -> None:
-        patience_s = self.chance.uniform(4, 10)
+    def _expel_after(self, node: SimNode, lasts_s: float) -> None:
+        patience_s = self.rng.uniform(4, 10)
         if lasts_s > patience_s:
-            self.world.act(lambda: self.expel(life), self.world.now + patience_s)
+            self.world.schedule(lambda: self.expel(node), self.world.now + patience_s)
 
-    def expel(self, life: Life) -> None:
-        """The group has not heard of it for too long. It learns so when it is back."""
-        if life.is_expelled or not life.is_alive:
+    def expel(self, node: SimNode) -> None:
+        """Reassign the partitions of an unresponsive node. The node finds out when it comes back."""
+        if node.is_expelled or not node.is_alive:
             return
-        self.world.trace(f"{life} is expelled from the group")
-        life.is_expelled = True
+        self.world.trace(f"{node} is expelled from the group")
+        node.is_expelled = True
         for number, partition in enumerate(self.world.kafka.partitions):
-            if partition.owner is life:
+            if partition.owner is node:
                 partition.owner = None
                 self.assign(number)
-        back = max(self.world.now, life.paused_until, life.cut_until) + self.chance.random()
-        self.world.act(lambda: self.join_again(life), back, life=life)
+        back = max(self.world.now, node.paused_until, node.cut_until) + self.rng.random()
+        self.world.schedule(lambda: self.join_again(node), back, node=node)
 
-    def join_again(self, life: Life) -> None:
-        for number in list(life.reader.assignments):
-            life.reader.revoked(number)
-        life.is_expelled = False
+    def join_again(self, node: SimNode) -> None:
+        for number in list(node.reader.assignments):
+            node.reader.revoked(number)
+        node.is_expelled = False
 
-    def kill(self, life: Life) -> None:
-        if not life.is_alive:
+    def kill(self, node: SimNode) -> None:
+        if not node.is_alive:
             return
-        self.world.trace(f"{life} is killed")
-        life.die()
-        self.world.act(
-            lambda: self.restart(life), self.world.now + self.chance.choice((1.0, 5.0, 20.0)) * self.chance.random()
+        self.world.trace(f"{node} is killed")
+        node.die()
+        self.world.schedule(
+            lambda: self.restart(node), self.world.now + self.rng.choice((1.0, 5.0, 20.0)) * self.rng.random()
         )
         for number, partition in enumerate(self.world.kafka.partitions):
-            if partition.owner is life:
+            if partition.owner is node:
                 partition.owner = None
-                at = self.world.now + self.chance.uniform(0.5, 8)
-                self.world.act(lambda number=number: self.assign(number), at)  # type: ignore[misc]
+                at = self.world.now + self.rng.uniform(0.5, 8)
+                self.world.schedule(lambda number=number: self.assign(number), at)  # type: ignore[misc]
 
-    def restart(self, life: Life) -> None:
-        fresh = Life(self.world, life.name)
-        self.world.lives[self.world.lives.index(life)] = fresh
+    def restart(self, node: SimNode) -> None:
+        fresh = SimNode(self.world, node.name)
+        self.world.nodes[self.world.nodes.index(node)] = fresh
         fresh.begin()
-        if self.chance.random() < 0.5:
-            number = self.chance.randrange(len(self.world.kafka.partitions))
-            self.world.act(lambda: self.move(number), self.world.now + 1.0)
+        if self.rng.random() < 0.5:
+            number = self.rng.randrange(len(self.world.kafka.partitions))
+            self.world.schedule(lambda: self.move(number), self.world.now + 1.0)
 
     # -- the leader of the ledger, and the operator
 
     def leader(self) -> None:
-        self.world.act(self.leader, self.world.now + 0.5)
+        self.world.schedule(self.leader, self.world.now + 0.5)
         for session, at in list(self.world.renewed.items()):
             if self.world.now - at > LEASE_S + MARGIN_S:
                 del self.world.renewed[session]
@@ -152,10 +155,10 @@ class Faults:
                     self.world.ledger.close(session)
 
     def operator(self) -> None:
-        """Looks at what is in doubt, finds out the truth and says it. A check that could not tell still cannot."""
-        self.world.act(self.operator, self.world.now + self.chance.uniform(20, 120))
+        """Resolve tasks in doubt according to their real effects. Their checks keep answering unknown."""
+        self.world.schedule(self.operator, self.world.now + self.rng.uniform(20, 120))
         for key in self.world.ledger.machine.claims.in_doubt():
-            if self.chance.random() < 0.5:
+            if self.rng.random() < 0.5:
                 decision = Decision.EXECUTED if self.world.witness.effects[key] else Decision.RETRY
                 self.world.trace(f"the operator says of key {key}: {decision.name}")
                 resolving: Operation[list[int]] = operations.resolve([key], decision)

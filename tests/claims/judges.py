@@ -1,4 +1,4 @@
-"""The outside witness, who counts starts and effects, and the laws that every history must keep."""
+"""Invariant checkers of the task lifecycle simulation: offsets are handled once, and each guarantee holds."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.executor import Guarantee
 
 
-class Broken(Exception):
-    """A law does not hold."""
+class Violation(Exception):
+    """An invariant was violated."""
 
 
 class Deliveries:
@@ -26,7 +26,7 @@ class Deliveries:
     """
 
     def __init__(self, ledger: LedgerMachine | None = None) -> None:
-        self._records: dict[tuple[RecordPlace, int], Record] = {}  # that the core has
+        self._records: dict[tuple[RecordPlace, int], Record] = {}  # records that the core holds
         self._ledger = ledger
 
     def check(self, event: Event, instructions: Iterable[Instruction], core: Container[int]) -> None:
@@ -36,11 +36,11 @@ class Deliveries:
             if isinstance(each, Complete | GiveBack):
                 for offset in each.offsets:
                     if (record := self._records.pop((each.place, offset), None)) is None:
-                        raise Broken(f"offset {offset} was completed or given back a second time")
+                        raise Violation(f"offset {offset} was completed or given back a second time")
                     if isinstance(each, Complete) and not self._is_finished(record):
-                        raise Broken(f"key {record.task.key} is unfinished, but its offset {offset} was completed")
+                        raise Violation(f"key {record.task.key} is unfinished, but its offset {offset} was completed")
         if forgotten := [record.offset for record in self._records.values() if record.task.key not in core]:
-            raise Broken(f"offsets {forgotten} were neither completed nor given back")
+            raise Violation(f"offsets {forgotten} were neither completed nor given back")
 
     def _is_finished(self, record: Record) -> bool:
         if self._ledger is None or record.task.key in self._ledger.executed:
@@ -50,7 +50,7 @@ class Deliveries:
 
 
 class Witness:
-    """Sees the world only: which run began, which had its effect, which still lives."""
+    """Counts the starts and effects of runs, independently of the nodes, and checks them against each guarantee."""
 
     def __init__(self, guarantees: Mapping[int, Guarantee]) -> None:
         self.guarantees = guarantees
@@ -62,13 +62,13 @@ class Witness:
         self.checks: Counter[str] = Counter()
 
     def started(self, key: int, run: object, attempt: int | None, *, is_claimed: bool) -> None:
-        """`attempt` None: a first run that was begun without a claim."""
+        """Record the start of a run. `attempt` is None for a first run without a claim."""
         self.starts[key] += 1
         if self.guarantees[key] is Guarantee.AT_MOST_ONCE and self.starts[key] > 1:
-            raise Broken(f"at-most-once key {key} was started a second time, attempt {attempt}")
+            raise Violation(f"at-most-once key {key} was started a second time, attempt {attempt}")
         if attempt is not None:
             if (key, attempt) in self.attempts:
-                raise Broken(f"attempt {attempt} of key {key} was started twice")
+                raise Violation(f"attempt {attempt} of key {key} was started twice")
             self.attempts.add((key, attempt))
         if is_claimed:
             self.became_claimed(key, run)
@@ -77,7 +77,7 @@ class Witness:
         self.live[key].add(run)
         self.checks["live claimed runs"] += 1
         if len(self.live[key]) > 1:
-            raise Broken(f"key {key} has two live claimed runs")
+            raise Violation(f"key {key} has two live claimed runs")
 
     def over(self, key: int, run: object) -> None:
         self.live[key].discard(run)
@@ -86,25 +86,25 @@ class Witness:
         self.effects[key] += 1
         self.checks["effects"] += 1
         if self.guarantees[key] is Guarantee.EXACTLY_ONCE and self.effects[key] > 1:
-            raise Broken(f"exactly-once key {key} had a second effect")
+            raise Violation(f"exactly-once key {key} had a second effect")
 
     def killed_its_node(self, key: int) -> None:
         self.kills[key] += 1
         self.checks[f"node killed {self.kills[key]} times by one task"] += 1
         if self.kills[key] > 3:
-            raise Broken(f"key {key} killed its node a fourth time")
+            raise Violation(f"key {key} killed its node a fourth time")
 
-    def judge_innocent(self, key: int, outcome: Outcome | None) -> None:
+    def check_innocent(self, key: int, outcome: Outcome | None) -> None:
         """Judge a task whose own runs all succeed, and whose node only other tasks kill."""
         if outcome is Outcome.DEAD:
-            raise Broken(f"key {key} was dead-lettered because another task killed its node")
+            raise Violation(f"key {key} was dead-lettered because another task killed its node")
 
-    def judge_end(self, key: int, outcome: Outcome | None) -> None:
+    def check_end(self, key: int, outcome: Outcome | None) -> None:
         self.checks["keys at the end"] += 1
         guarantee, effects = self.guarantees[key], self.effects[key]
         if outcome is None:
-            raise Broken(f"key {key} ({guarantee.value}) was never executed: {effects} effects")
+            raise Violation(f"key {key} ({guarantee.value}) was never executed: {effects} effects")
         if outcome is Outcome.DONE and effects == 0:
-            raise Broken(f"key {key} ({guarantee.value}) is done without any effect")
+            raise Violation(f"key {key} ({guarantee.value}) is done without any effect")
         if outcome is Outcome.ABANDONED and guarantee is not Guarantee.AT_MOST_ONCE:
-            raise Broken(f"key {key} ({guarantee.value}) was abandoned")
+            raise Violation(f"key {key} ({guarantee.value}) was abandoned")

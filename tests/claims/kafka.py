@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from quorate.cluster.engine.life.claimed_task import Record
 
 if TYPE_CHECKING:
-    from tests.claims.node import Life
+    from tests.claims.node import SimNode
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +34,7 @@ def uncounted_of(record: Record) -> int:
 class Partition:
     records: list[Stored] = field(default_factory=list)
     committed: int = 0
-    owner: Life | None = None
+    owner: SimNode | None = None
 
     @property
     def lag(self) -> int:
@@ -48,8 +48,8 @@ class Kafka:
         self.dead: list[int] = []
         self.results: list[int] = []
 
-    def commit(self, life: Life, number: int, offset: int) -> bool:
-        if life.is_expelled or not life.is_alive:
+    def commit(self, node: SimNode, number: int, offset: int) -> bool:
+        if node.is_expelled or not node.is_alive:
             return False
         self.partitions[number].committed = offset
         return True

@@ -1,6 +1,6 @@
-"""The ledger of a simulated cluster: one real machine, to which entries are applied in the order in which they arrive.
+"""The ledger of the task lifecycle simulation: one real `LedgerMachine` without Raft, applying entries as they arrive.
 
-An entry that was cut off on its way may arrive later, or never; one that arrives twice is answered from what the machine kept.
+An entry may arrive late, twice or never. The machine answers a duplicate from its stored answers.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.operations import ClaimAnswer, ExecuteAnswer, Operation
-from tests.claims.judges import Broken
+from tests.claims.judges import Violation
 
 Answer = TypeVar("Answer")
 CLOSED = "is closed"
@@ -22,8 +22,8 @@ class SessionClosed(Exception):
     pass
 
 
-class NoLife(Exception):
-    """The proposer is not the present life of its node: the entry has no effect."""
+class StaleProposer(Exception):
+    """The proposer is an earlier process of its node, so the entry has no effect."""
 
 
 class Ledger:
@@ -32,13 +32,13 @@ class Ledger:
         self.machine = LedgerMachine([self.cancels])
         self.machine.blocks.next_key = keys + 1
         self.fresh_marks: Counter[int] = Counter()
-        self.met: Counter[str] = Counter()  # answers by name
+        self.covered: Counter[str] = Counter()  # counts of each kind of answer
         self.entries = 0
         self._seqs: Counter[int] = Counter()
-        self._leader = self.new_life()
+        self._leader = self.new_proposer()
         self.open(self._leader, "leader")
 
-    def new_life(self) -> int:
+    def new_proposer(self) -> int:
         self.entries += 1
         return 1000 + self.entries
 
@@ -54,11 +54,11 @@ class Ledger:
         self._apply(self.entry(self._leader, [Opcode.CLOSE_SESSION, session]))
 
     def decide(self, operation: Operation[Answer]) -> Answer:
-        """An operator's word, by way of the leader."""
+        """Apply an operation as the leader and return its answer."""
         return operation.read(self._apply(self.entry(self._leader, operation.command(0))))
 
     def order(self, command: list[Any]) -> Any:
-        """Of a table of the cluster's own."""
+        """Apply a raw command as the leader, for tables that `cluster` adds to the ledger."""
         return self._apply(self.entry(self._leader, command))
 
     def entry(self, proposer: int, command: list[Any]) -> bytes:
@@ -67,34 +67,34 @@ class Ledger:
         return encode_entry(Entry(proposer, self._seqs[proposer], 0, 0, [command]))
 
     def arrive(self, entry: bytes, operation: Operation[Answer], keys: list[int], *, again: bool) -> Answer:
-        """Raises SessionClosed or NoLife. `again`: it may have been applied before."""
+        """Apply a node's entry. `again` marks a duplicate. Raises `SessionClosed` or `StaleProposer`."""
         answer = operation.read(self._apply(entry))
         if not again and isinstance(answer, list):
             for key, each in zip(keys, answer, strict=False):
-                self._meet(each)
+                self._count(each)
                 if each in (ExecuteAnswer.NEW, ExecuteAnswer.LATE):
                     self.fresh_marks[key] += 1
                     if self.fresh_marks[key] > 1:
-                        raise Broken(f"key {key} was marked anew a second time")
+                        raise Violation(f"key {key} was marked anew a second time")
         return answer
 
-    def _meet(self, answer: object) -> None:
+    def _count(self, answer: object) -> None:
         if isinstance(answer, ClaimAnswer):
-            self.met[f"claim {answer.kind.name}"] += 1
+            self.covered[f"claim {answer.kind.name}"] += 1
         elif isinstance(answer, ExecuteAnswer):
-            self.met[f"execute {answer.name}"] += 1
+            self.covered[f"execute {answer.name}"] += 1
         elif isinstance(answer, bool):
-            self.met["fail or release " + ("own" if answer else "not own")] += 1
+            self.covered["fail or release " + ("own" if answer else "not own")] += 1
         else:
-            self.met["in doubt"] += 1
+            self.covered["in doubt"] += 1
 
     def _apply(self, entry: bytes) -> Any:
         answers = self.machine.apply(entry, 1).answers
         if answers is None:
-            raise NoLife
+            raise StaleProposer
         [answer] = answers
         if isinstance(answer, dict):
             if CLOSED in answer["refused"]:
                 raise SessionClosed
-            raise Broken(f"the ledger refused: {answer['refused']}")
+            raise Violation(f"the ledger refused: {answer['refused']}")
         return answer

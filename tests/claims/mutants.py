@@ -1,4 +1,4 @@
-"""Rules switched off one by one: a judge that does not notice is no judge."""
+"""Mutants of the task lifecycle core. Each is a context manager that disables one rule, which a checker must detect."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Mutant = Callable[[], AbstractContextManager[None]]
 
 
 @contextmanager
-def _instead(owner: Any, name: str, other: Any) -> Iterator[None]:
+def _patched(owner: Any, name: str, other: Any) -> Iterator[None]:
     before = owner.__dict__[name]
     setattr(owner, name, other)
     try:
@@ -35,7 +35,7 @@ def _instead(owner: Any, name: str, other: Any) -> Iterator[None]:
 
 
 def _mutant(owner: Any, name: str, other: Any) -> Mutant:
-    return lambda: _instead(owner, name, other)
+    return lambda: _patched(owner, name, other)
 
 
 _retry, _mark, _finish, _run = Steps.store_retry, Steps.mark, Steps.finish, Steps.run
@@ -45,7 +45,7 @@ _begin_world = World._begin
 
 @contextmanager
 def _fail_first() -> Iterator[None]:
-    """`fail`, then the retry record, then the offset."""
+    """Send `fail` before the retry record is stored, and then complete the offset."""
     retries: dict[tuple[int, int], Callable[[], None]] = {}
 
     def retry(self: Steps, task: ClaimedTask, after_s: float, error: str, **options: Any) -> None:
@@ -58,13 +58,13 @@ def _fail_first() -> Iterator[None]:
     def failed(self: TaskLife, task: ClaimedTask, is_own: bool) -> None:
         retries.pop((id(self._steps), task.key))()
 
-    def stored(self: TaskLife, task: ClaimedTask, word: None) -> None:
+    def stored(self: TaskLife, task: ClaimedTask, answer: None) -> None:
         self._steps.finish(task, is_final=False)
 
     with (
-        _instead(Steps, "store_retry", retry),
-        _instead(TaskLife, "_failed", failed),
-        _instead(TaskLife, "_retry_stored", stored),
+        _patched(Steps, "store_retry", retry),
+        _patched(TaskLife, "_failed", failed),
+        _patched(TaskLife, "_retry_stored", stored),
     ):
         yield
 
@@ -93,7 +93,7 @@ def _complete_before_the_mark() -> Iterator[None]:
         for key in keys:
             self._steps.complete(self._store.records[key])
 
-    with _instead(Steps, "mark", mark), _instead(Batches, "mark", mark_batch):
+    with _patched(Steps, "mark", mark), _patched(Batches, "mark", mark_batch):
         yield
 
 
@@ -116,12 +116,12 @@ def _complete_with_the_retry(self: Steps, task: ClaimedTask, after_s: float, err
 
 @contextmanager
 def _lost_claims_run_on() -> Iterator[None]:
-    """Both locks are off: the core stops nothing, and the runners do not end themselves."""
+    """Disable both safeguards: the core stops no runs, and runners ignore the end of the lease."""
 
     def nothing(self: Any, *arguments: Any) -> None:
         pass
 
-    with _instead(Steps, "stop", nothing), _instead(Runners, "lease_ends", nothing):
+    with _patched(Steps, "stop", nothing), _patched(Runners, "lease_ends", nothing):
         yield
 
 
@@ -130,11 +130,11 @@ def _begin_late(self: Runners, run: Any) -> bool:
 
 
 def _begin_under_any_session(self: Runners, run: Any) -> bool:
-    return self.world.now < self.life.lease_until
+    return self.world.now < self.node.lease_until
 
 
-def _run_on_without_a_word(self: Runners) -> None:
-    """Runners live as long as they like."""
+def _ignore_lease_end(self: Runners) -> None:
+    """Let runs continue after the lease has ended."""
 
 
 def _same_attempt_again(
@@ -164,7 +164,7 @@ def _forget_doubles(self: NodeEvents, task: ClaimedTask, origin: object) -> None
 
 
 def _claims_of_closed_sessions(self: NodeEvents, session: int) -> None:
-    """It never hears that its session was closed."""
+    """Ignore every session after the first."""
     if not self._store.session:
         self._store.session = session
 
@@ -218,21 +218,21 @@ MUTANTS: dict[str, Mutant] = {
     "lost-claims-run-on": _lost_claims_run_on,
     "begins-after-the-lease": _mutant(Runners, "may_begin", _begin_late),
     "begins-under-the-next-session": _mutant(Runners, "may_begin", _begin_under_any_session),
-    "runners-outlive-the-lease": _mutant(Runners, "lease_ends", _run_on_without_a_word),
+    "runners-outlive-the-lease": _mutant(Runners, "lease_ends", _ignore_lease_end),
     "lost-runs-again": _mutant(Steps, "store_retry", _same_attempt_again),
     "lost-is-released": _mutant(Steps, "store_retry", _release_what_ran),
     "completed-instead-of-given-back": _mutant(Steps, "drop", _complete_unfinished),
     "revoked-doubles-are-forgotten": _mutant(NodeEvents, "_give_back_duplicates", _forget_doubles),
     "claims-of-closed-sessions": _mutant(NodeEvents, "session_opened", _claims_of_closed_sessions),
 }
-OF_CANCELLATIONS: dict[str, Mutant] = {
+CANCELLATION_MUTANTS: dict[str, Mutant] = {
     "marked-before-all-have-looked": _mutant(cancelling, "silent", _nobody_is_silent),
     "looked-while-it-runs": _mutant(CancelledTasks, "report", _looked_at_once),
     "marked-though-it-had-begun": _mutant(cancelling, "may_be_marked", _mark_whatever_has_no_claim),
     "unwanted-begins": _mutant(Steps, "run", _begin_unwanted),
     "interrupted-and-not-named": _mutant(CancelledTasks, "ended", _forget_that_it_had_begun),
 }
-OF_POISON: dict[str, Mutant] = {
+POISON_MUTANTS: dict[str, Mutant] = {
     "deaths-are-not-counted": _mutant(RunRules, "_run_unless_poison", _deaths_are_not_counted),
     "suspects-run-together": _mutant(Steps, "claim", _claim_suspects_together),
     "others-run-beside-a-suspect": _mutant(TaskLife, "is_isolating", False),

@@ -1,6 +1,7 @@
-"""One life of one simulated node: the real core, and a shell that fulfils the duties of its instructions in the slowest ways allowed.
+"""One process of a simulated node: the real `TaskLife` core, and a shell that carries out its instructions.
 
-Every word takes its time, is overtaken by others, and may be cut off by a death on either side of the wire.
+The shell is as unreliable as its contract allows. Messages are delayed and reordered, and a crash can interrupt an
+exchange at any point.
 """
 
 from __future__ import annotations
@@ -41,10 +42,10 @@ from quorate.cluster.engine.life.instructions import (
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, operations
 from quorate.consensus.operations import Operation
-from tests.claims.cancelling import Withdrawing
-from tests.claims.judges import Broken, Deliveries
+from tests.claims.cancelling import CancelReporterModel
+from tests.claims.judges import Deliveries, Violation
 from tests.claims.kafka import Stored, uncounted_of
-from tests.claims.ledger import NoLife, SessionClosed
+from tests.claims.ledger import SessionClosed, StaleProposer
 from tests.claims.reader import Reader
 from tests.claims.runners import Runners
 
@@ -52,21 +53,21 @@ if TYPE_CHECKING:
     from tests.claims.world import World
 
 LEASE_S, MARGIN_S, RENEW_S = 10.0, 1.0, 3.0
-KILL_S = 2.0  # before the end of the lease: time to end what runs
+KILL_S = 2.0  # runs are stopped this long before the lease ends
 
 
-class Life:
+class SimNode:
     def __init__(self, world: World, name: str) -> None:
         self.world, self.name = world, name
         self.core = TaskLife()
         self.deliveries = Deliveries(world.ledger.machine)
-        self.proposer = world.ledger.new_life()
+        self.proposer = world.ledger.new_proposer()
         self.session = 0
         self.lease_until = 0.0
         self.paused_until = self.cut_until = 0.0
         self.is_alive = True
-        self.is_expelled = self.is_stopping = self.was_told_lease_ends = False
-        self.runners, self.reader, self.withdrawing = Runners(self), Reader(self), Withdrawing(self)
+        self.is_expelled = self.is_stopping = self.lease_warning_sent = False
+        self.runners, self.reader, self.cancel_reporter = Runners(self), Reader(self), CancelReporterModel(self)
         self.tick_at: float | None = None
 
     def begin(self) -> None:
@@ -76,7 +77,7 @@ class Life:
 
     # -- events in, instructions out
 
-    def hear(self, event: Event) -> None:
+    def handle(self, event: Event) -> None:
         if not self.is_alive:
             return
         self.world.trace(f"{self} hears {event}")
@@ -88,51 +89,55 @@ class Life:
         if not self.world.is_mutant:
             self.core.check_invariants()
         self.runners.see_claims()
-        self.withdrawing.turn()
+        self.cancel_reporter.turn()
         due = self.core.next_due()
         if due is not None and (self.tick_at is None or due < self.tick_at):
             self.tick_at = due
-            self.world.act(self.tick, due, life=self)
+            self.world.schedule(self.tick, due, node=self)
 
     def tick(self) -> None:
         self.tick_at = None
-        self.hear(Tick())
+        self.handle(Tick())
 
     def carry_out(self, instruction: Instruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
                 self.ask(operations.claim(pairs), pairs, self.claimed)
             case Release(pairs=pairs):
-                self.ask(operations.release(pairs), pairs, lambda keys, said: ReleaseAnswered(keys=keys, owns=said))
+                self.ask(
+                    operations.release(pairs), pairs, lambda keys, answers: ReleaseAnswered(keys=keys, owns=answers)
+                )
             case Fail(pairs=pairs):
-                self.ask(operations.fail(pairs), pairs, lambda keys, said: FailAnswered(keys=keys, owns=said))
+                self.ask(operations.fail(pairs), pairs, lambda keys, answers: FailAnswered(keys=keys, owns=answers))
             case MarkClaimed(pairs=pairs, outcome=outcome):
                 self.ask(
-                    operations.execute(pairs, outcome), pairs, lambda keys, said: MarkAnswered(keys=keys, answers=said)
+                    operations.execute(pairs, outcome),
+                    pairs,
+                    lambda keys, answers: MarkAnswered(keys=keys, answers=answers),
                 )
             case MarkUnclaimed(keys=keys, outcome=outcome):
                 self.ask(
                     operations.execute(keys, outcome),
                     [(key, 0) for key in keys],
-                    lambda keys, said: MarkAnswered(keys=keys, answers=said),
+                    lambda keys, answers: MarkAnswered(keys=keys, answers=answers),
                 )
             case Doubt(key=key, why=why):
                 self.ask(
                     operations.doubt([key], why),
                     [(key, 0)],
-                    lambda keys, said: DoubtAnswered(keys=keys, doubted=set(said)),
+                    lambda keys, answers: DoubtAnswered(keys=keys, doubted=set(answers)),
                 )
             case Run(tasks=tasks, session=session):
                 for task in tasks:
-                    if task.key in self.withdrawing.state.unwanted:
-                        raise Broken(f"key {task.key} was offered on {self}, which knew of its cancellation")
+                    if task.key in self.cancel_reporter.state.unwanted:
+                        raise Violation(f"key {task.key} was offered on {self}, which knew of its cancellation")
                     self.runners.offer(task, session)
             case Check(tasks=tasks):
                 for task in tasks:
                     self.runners.check(task)
             case Stop(keys=keys):
                 for key in keys:
-                    self.world.act(lambda key=key: self.runners.stop(key), life=self)  # type: ignore[misc]
+                    self.world.schedule(lambda key=key: self.runners.stop(key), node=self)  # type: ignore[misc]
             case StoreResults(keys=keys):
                 for key in keys:
                     self.store(key, lambda key=key: self.world.kafka.results.append(key))  # type: ignore[misc]
@@ -147,11 +152,11 @@ class Life:
             case _:
                 assert_never(instruction)
 
-    def claimed(self, keys: list[int], said: list[ClaimAnswer]) -> ClaimAnswered:
-        held = [key for key, each in zip(keys, said, strict=True) if each.kind is ClaimKind.HELD]
+    def claimed(self, keys: list[int], answers: list[ClaimAnswer]) -> ClaimAnswered:
+        held = [key for key, each in zip(keys, answers, strict=True) if each.kind is ClaimKind.HELD]
         claims = [self.world.ledger.machine.claims.get(key) for key in held]
         doubted = {each.key for each in claims if each is not None and each.state is ClaimState.IN_DOUBT}
-        return ClaimAnswered(keys=keys, answers=said, doubted=doubted)
+        return ClaimAnswered(keys=keys, answers=answers, doubted=doubted)
 
     def retry_of(self, instruction: StoreRetry) -> Callable[[], None]:
         record = self.core.record(instruction.key)
@@ -164,17 +169,17 @@ class Life:
         )
         return lambda: self.world.put_later(retry, instruction.after_s)
 
-    # -- the wire
+    # -- calls to Kafka and the ledger
 
     def store(self, key: int, put: Callable[[], None]) -> None:
-        """The acknowledgement may be lost: then it is stored again."""
+        """Write a record to Kafka. If the acknowledgment is lost, write it again."""
 
         def arrived() -> None:
             put()
-            if self.world.chance.random() < 0.05:
+            if self.world.rng.random() < 0.05:
                 self.world.send(self, arrived)
             else:
-                self.world.act(lambda: self.hear(WriteAcked(keys=[key])), life=self)
+                self.world.schedule(lambda: self.handle(WriteAcked(keys=[key])), node=self)
 
         self.world.send(self, arrived)
 
@@ -184,18 +189,18 @@ class Life:
 
         def arrived(again: bool = False) -> None:
             try:
-                said = self.world.ledger.arrive(entry, operation, keys, again=again)
-            except NoLife:
+                answers = self.world.ledger.arrive(entry, operation, keys, again=again)
+            except StaleProposer:
                 return
             except SessionClosed:
-                self.world.act(refused, life=self)
+                self.world.schedule(refused, node=self)
                 return
-            if self.world.chance.random() < 0.1:  # nobody knows what became of it: repeated by its id
+            if self.world.rng.random() < 0.1:  # outcome unknown: repeat under the same call ID
                 self.world.send(self, lambda: arrived(True))
-            elif self.world.chance.random() < 0.02:  # and even the id is forgotten: asked anew
+            elif self.world.rng.random() < 0.02:  # the call ID is forgotten too: make a new call
                 self.ask(operation, pairs, event)
             else:
-                self.world.act(lambda: self.hear(event(keys, said)), life=self)
+                self.world.schedule(lambda: self.handle(event(keys, answers)), node=self)
 
         def refused() -> None:
             self.open_session()
@@ -206,31 +211,31 @@ class Life:
     # -- session and lease
 
     def open_session(self) -> None:
-        """At once: what matters is when the former one was closed, and that is the leader's doing."""
+        """Open a session if the current one is closed. This takes no time, since only the moment of closing matters."""
         machine = self.world.ledger.machine
         if not machine.sessions.open(self.session):
             self.session = self.world.ledger.open(self.proposer, self.name)
             self.world.renewed[self.session] = self.world.now
             self.lease_until = self.world.now + LEASE_S
-            self.was_told_lease_ends = False
+            self.lease_warning_sent = False
             self.watch_lease()
-            self.withdrawing.applied(self.world.ledger.cancels.state)
-            self.hear(SessionOpened(session=self.session))
+            self.cancel_reporter.applied(self.world.ledger.cancels.state)
+            self.handle(SessionOpened(session=self.session))
 
     def renewing(self) -> None:
-        self.world.act(self.renewing, self.world.now + RENEW_S, life=self)
+        self.world.schedule(self.renewing, self.world.now + RENEW_S, node=self)
         sent_at, session = self.world.now, self.session
 
         def arrived() -> None:
             try:
                 self.world.ledger.renew(self.proposer, session)
-            except NoLife:
+            except StaleProposer:
                 return
             except SessionClosed:
-                self.world.act(self.open_session, life=self)
+                self.world.schedule(self.open_session, node=self)
                 return
             self.world.renewed[session] = self.world.now
-            self.world.act(lambda: self.renewed(session, sent_at + LEASE_S), life=self)
+            self.world.schedule(lambda: self.renewed(session, sent_at + LEASE_S), node=self)
 
         self.world.send(self, arrived)
 
@@ -238,31 +243,31 @@ class Life:
         if session != self.session:
             return
         self.lease_until = max(self.lease_until, until)
-        if self.was_told_lease_ends and self.lease_until - KILL_S > self.world.now:
-            self.was_told_lease_ends = False
-            self.hear(LeaseChanged(is_held=True))
+        if self.lease_warning_sent and self.lease_until - KILL_S > self.world.now:
+            self.lease_warning_sent = False
+            self.handle(LeaseChanged(is_held=True))
         self.watch_lease()
 
     def watch_lease(self) -> None:
-        """The node's own clock; what it forgets while it is paused, its runners keep."""
+        """Schedule the lease warning, which a pause delays, and the runners' own deadline, which it does not."""
         until = self.lease_until
 
         def near() -> None:
-            if until == self.lease_until and not self.was_told_lease_ends:
-                self.was_told_lease_ends = True
-                self.hear(LeaseChanged(is_held=False))
+            if until == self.lease_until and not self.lease_warning_sent:
+                self.lease_warning_sent = True
+                self.handle(LeaseChanged(is_held=False))
 
-        self.world.act(near, until - KILL_S, life=self)
-        self.world.act(self.runners.lease_ends, until)
+        self.world.schedule(near, until - KILL_S, node=self)
+        self.world.schedule(self.runners.lease_ends, until)
 
-    # -- ends
+    # -- shutdown
 
     def stop_node(self) -> None:
-        """As SIGTERM: nothing begins, what has not begun comes back, then it ends."""
+        """Shut down gracefully, as on SIGTERM: start nothing, return unstarted tasks, and then exit."""
         if self.is_alive and not self.is_stopping:
             self.is_stopping = True
-            self.hear(Stopping())
-            self.world.act(lambda: self.world.faults.kill(self), self.world.now + self.world.chance.uniform(1, 8))
+            self.handle(Stopping())
+            self.world.schedule(lambda: self.world.faults.kill(self), self.world.now + self.world.rng.uniform(1, 8))
 
     def die(self) -> None:
         self.is_alive = False

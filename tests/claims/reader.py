@@ -24,7 +24,7 @@ from quorate.executor import CheckTerms, Guarantee, Handler, Task
 from tests.claims.kafka import Stored
 
 if TYPE_CHECKING:
-    from tests.claims.node import Life
+    from tests.claims.node import SimNode
 
 CHECKS = {Guarantee.EXACTLY_ONCE: CheckTerms()}
 TERMS = HandlerTerms({one.value: Handler(name=one.value, guarantee=one, check=CHECKS.get(one)) for one in Guarantee})
@@ -41,11 +41,11 @@ class Assignment:
 
 
 class Reader:
-    def __init__(self, life: Life) -> None:
-        self.life, self.world = life, life.world
-        self.sorter = RecordSorter(TERMS, life.core.keys(), frozenset, lambda: NO_RULES)
+    def __init__(self, node: SimNode) -> None:
+        self.node, self.world = node, node.world
+        self.sorter = RecordSorter(TERMS, node.core.keys(), frozenset, lambda: NO_RULES)
         self.assignments: dict[int, Assignment] = {}
-        self.former: list[Assignment] = []  # for a mutant only
+        self.former: list[Assignment] = []  # used only by a mutant
 
     def assigned(self, number: int, place: RecordPlace) -> None:
         partition = self.world.kafka.partitions[number]
@@ -58,25 +58,25 @@ class Reader:
         assignment = self.assignments.pop(number, None)
         if assignment is not None:
             self.former.append(assignment)
-            self.life.hear(Revoked(origin=assignment.place.origin))
+            self.node.handle(Revoked(origin=assignment.place.origin))
 
     def fetch(self, place: RecordPlace) -> None:
         world, assignment = self.world, self._current(place)
-        if assignment is None or self.life.is_stopping:
+        if assignment is None or self.node.is_stopping:
             return
-        world.act(lambda: self.fetch(place), world.now + world.chance.uniform(0.1, 1.0), life=self.life)
+        world.schedule(lambda: self.fetch(place), world.now + world.rng.uniform(0.1, 1.0), node=self.node)
         log = world.kafka.partitions[place.partition].records
         for offset in sorted(assignment.waiting):
-            if not self.life.core.is_isolating:
+            if not self.node.core.is_isolating:
                 assignment.waiting.remove(offset)
                 self.admit(assignment, log[offset], offset)
-        for stored in log[assignment.position : assignment.position + world.chance.randint(1, 4)]:
-            if self.life.core.is_isolating:
+        for stored in log[assignment.position : assignment.position + world.rng.randint(1, 4)]:
+            if self.node.core.is_isolating:
                 return
             offset = assignment.position
             assignment.position += 1
             assignment.window.deliver([offset])
-            if not world.plan.poison and world.chance.random() < REPLICA_LAGS:
+            if not world.plan.poison and world.rng.random() < REPLICA_LAGS:
                 self.read(assignment, stored, offset, True)
             else:
                 self.admit(assignment, stored, offset)
@@ -88,7 +88,7 @@ class Reader:
             assignment.window.complete([offset])
         elif claim is not None and (
             claim.state is ClaimState.IN_DOUBT
-            or (claim.standing() and claim.session != self.life.session and machine.sessions.open(claim.session))
+            or (claim.standing() and claim.session != self.node.session and machine.sessions.open(claim.session))
         ):
             self.world.witness.checks["held records"] += 1
             assignment.waiting.append(offset)
@@ -108,14 +108,14 @@ class Reader:
         claim = None if is_lagging else machine.claims.get(key)
         [event] = self.sorter.events(records, {} if claim is None else {key: claim})
         if isinstance(event, RecordsArrived):
-            self.life.hear(RecordsArrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
+            self.node.handle(RecordsArrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
             return
         task = Task(key, key, 0, terms.guarantee.value, b"")
-        self.life.hear(RunsAdopted(records=[Record(task, stored.after, place, offset, terms, uncounted)]))
-        if key in self.life.withdrawing.state.unwanted:
-            self.life.hear(RunsEnded(endings=[RunEnd(key, Ending.CANCELLED)]))
+        self.node.handle(RunsAdopted(records=[Record(task, stored.after, place, offset, terms, uncounted)]))
+        if key in self.node.cancel_reporter.state.unwanted:
+            self.node.handle(RunsEnded(endings=[RunEnd(key, Ending.CANCELLED)]))
         else:
-            self.life.runners.offer(task._replace(attempt=1), 0)
+            self.node.runners.offer(task._replace(attempt=1), 0)
 
     def complete(self, place: RecordPlace, offsets: list[int]) -> None:
         if (assignment := self._current(place)) is not None:
@@ -135,13 +135,13 @@ class Reader:
         return assignment if assignment is not None and assignment.place == place else None
 
     def committing(self) -> None:
-        self.world.act(self.committing, self.world.now + self.world.chance.uniform(0.2, 3), life=self.life)
-        if self.life.cut_until <= self.world.now:
+        self.world.schedule(self.committing, self.world.now + self.world.rng.uniform(0.2, 3), node=self.node)
+        if self.node.cut_until <= self.world.now:
             self.commit()
 
     def commit(self) -> None:
         former = self.former if self.world.completes_for_others else []
         for assignment in (*former, *self.assignments.values()):
             offset = assignment.window.to_commit()
-            if offset is not None and self.world.kafka.commit(self.life, assignment.place.partition, offset):
+            if offset is not None and self.world.kafka.commit(self.node, assignment.place.partition, offset):
                 assignment.window.mark_committed(offset)

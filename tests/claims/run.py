@@ -1,4 +1,4 @@
-"""Plays one seed and tells what came of it."""
+"""Runs one plan or seed of the task lifecycle simulation and returns its result."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from quorate.executor import Guarantee
-from tests.claims.judges import Broken
-from tests.claims.mutants import MUTANTS, OF_CANCELLATIONS, OF_POISON
-from tests.claims.plan import Blow, Plan, cancelling_plan, draw_plan, harsh_plan, single_blow
+from tests.claims.judges import Violation
+from tests.claims.mutants import CANCELLATION_MUTANTS, MUTANTS, POISON_MUTANTS
+from tests.claims.plan import FaultKind, Plan, cancelling_plan, draw_plan, harsh_plan, single_fault
 from tests.claims.world import World
 
 RAISED = "raised"
@@ -21,7 +21,7 @@ RAISED = "raised"
 class Result:
     seed: int
     why: str | None
-    acts: int
+    actions: int
     steps: int
     checks: Counter[str] = field(default_factory=Counter)
     cpu_s: float = 0.0
@@ -34,11 +34,11 @@ class Result:
 def play(plan: Plan, *, mutant: str | None = None, trace: Callable[[str], None] | None = None) -> Result:
     began_s = time.process_time()
     why: str | None = None
-    with (MUTANTS | OF_CANCELLATIONS | OF_POISON)[mutant]() if mutant else nullcontext():
+    with (MUTANTS | CANCELLATION_MUTANTS | POISON_MUTANTS)[mutant]() if mutant else nullcontext():
         world = World(plan, trace=trace, is_mutant=mutant is not None)
         try:
             world.run()
-        except Broken as error:
+        except Violation as error:
             why = str(error)
         except Exception as error:
             if trace is not None:
@@ -47,9 +47,9 @@ def play(plan: Plan, *, mutant: str | None = None, trace: Callable[[str], None] 
     return Result(
         seed=plan.seed,
         why=why,
-        acts=world.acts,
+        actions=world.actions,
         steps=world.steps,
-        checks=world.witness.checks + world.ledger.met,
+        checks=world.witness.checks + world.ledger.covered,
         cpu_s=time.process_time() - began_s,
     )
 
@@ -66,7 +66,7 @@ def play_seed(
     return play(draw(seed), mutant=mutant, trace=trace)
 
 
-def every_step(seed: int, guarantee: Guarantee, blow: Blow) -> list[Result]:
-    """A blow before each step of one short history, one after the other."""
-    undisturbed = play(single_blow(seed, guarantee, 0, blow))
-    return [play(single_blow(seed, guarantee, step, blow)) for step in range(1, undisturbed.steps + 1)]
+def every_step(seed: int, guarantee: Guarantee, fault_kind: FaultKind) -> list[Result]:
+    """Run one short history repeatedly, with the fault before each of its steps in turn."""
+    undisturbed = play(single_fault(seed, guarantee, 0, fault_kind))
+    return [play(single_fault(seed, guarantee, step, fault_kind)) for step in range(1, undisturbed.steps + 1)]

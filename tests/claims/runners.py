@@ -1,4 +1,7 @@
-"""The runners of one simulated node: they outlive a pause of it, not its death, and end what is claimed when the lease ends."""
+"""The simulated workers of one node.
+
+They keep running while the node is paused, die with it, and stop claimed runs when the lease ends.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from quorate.executor import Task
 from tests.claims.kafka import uncounted_of
 
 if TYPE_CHECKING:
-    from tests.claims.node import Life
+    from tests.claims.node import SimNode
 
 ATTEMPTS_MAX = 6  # the retry policy of all handlers
 
@@ -20,55 +23,55 @@ ATTEMPTS_MAX = 6  # the retry policy of all handlers
 @dataclass(eq=False, slots=True, kw_only=True)
 class SimRun:
     task: Task
-    session: int  # under which it is claimed; 0: it is not
-    is_adopted: bool  # offered without a claim, under attempt 1, which others may have used
+    session: int  # the session that claimed it, or 0
+    is_adopted: bool  # started without a claim, as attempt 1, which other nodes may also have used
     has_begun: bool = False
     had_effect: bool = False
     is_over: bool = False
 
 
 class Runners:
-    """`life`: the node that owns them, and hears how runs ended."""
+    """Runs the tasks of `node` and reports their outcomes to it."""
 
-    def __init__(self, life: Life) -> None:
-        self.life, self.world = life, life.world
+    def __init__(self, node: SimNode) -> None:
+        self.node, self.world = node, node.world
         self.runs: dict[int, SimRun] = {}
 
     def offer(self, task: Task, session: int) -> None:
         assert task.key not in self.runs, "a key is run twice at the same time on one node"
         run = SimRun(task=task, session=session, is_adopted=session == 0)
         self.runs[task.key] = run
-        self.world.act(lambda: self.start(run), self.world.now + self.world.plan.queue_s * self.world.chance.random())
+        self.world.schedule(lambda: self.start(run), self.world.now + self.world.plan.queue_s * self.world.rng.random())
 
     def start(self, run: SimRun) -> None:
-        if run.is_over or not self.life.is_alive:
+        if run.is_over or not self.node.is_alive:
             return
-        if self.life.is_stopping or (run.session and not self.may_begin(run)):
+        if self.node.is_stopping or (run.session and not self.may_begin(run)):
             self.end(run, Ending.RETURNED)
             return
-        chance, now, key = self.world.chance, self.world.now, run.task.key
+        rng, now, key = self.world.rng, self.world.now, run.task.key
         run.has_begun = True
         attempt = None if run.is_adopted else run.task.attempt
         self.world.witness.started(key, run, attempt, is_claimed=run.session > 0)
-        self.world.cancelling.started(key, self.life, is_claimed=run.session > 0)
-        lasts_s = chance.choice((0.01, self.world.plan.long_s)) * chance.random()
+        self.world.cancelling.started(key, self.node, is_claimed=run.session > 0)
+        lasts_s = rng.choice((0.01, self.world.plan.long_s)) * rng.random()
         if key in self.world.plan.poison:
-            self.world.act(lambda: self.kill_node(run), now + lasts_s)
+            self.world.schedule(lambda: self.kill_node(run), now + lasts_s)
             return
-        fate = chance.choices(("done", "failed", "died", "lost"), self.world.plan.fates)[0]
-        if self.world.is_calm:
+        fate = rng.choices(("done", "failed", "died", "lost"), self.world.plan.fates)[0]
+        if self.world.faults_ended:
             fate = "done"
-        if fate in ("done", "lost") or chance.random() < 0.5:
-            self.world.act(lambda: self.effect(run), now + lasts_s * chance.random())
-        self.world.act(lambda: self.end_as(run, fate), now + lasts_s)
+        if fate in ("done", "lost") or rng.random() < 0.5:
+            self.world.schedule(lambda: self.effect(run), now + lasts_s * rng.random())
+        self.world.schedule(lambda: self.end_as(run, fate), now + lasts_s)
 
     def kill_node(self, run: SimRun) -> None:
         if not run.is_over:
             self.world.witness.killed_its_node(run.task.key)
-            self.world.faults.kill(self.life)
+            self.world.faults.kill(self.node)
 
     def may_begin(self, run: SimRun) -> bool:
-        return run.session == self.life.session and self.world.now < self.life.lease_until
+        return run.session == self.node.session and self.world.now < self.node.lease_until
 
     def effect(self, run: SimRun) -> None:
         if not (run.is_over or run.had_effect):
@@ -81,8 +84,8 @@ class Runners:
         match fate:
             case "done" if not run.is_over:
                 self.over(run)
-                results = [b"r"] if self.world.chance.random() < 0.3 else ()
-                self.tell(run, RunsSucceeded(keys=[run.task.key], results=results))
+                results = [b"r"] if self.world.rng.random() < 0.3 else ()
+                self.report(run, RunsSucceeded(keys=[run.task.key], results=results))
             case "failed":
                 self.end(run, Ending.FAILED)
             case "died":
@@ -93,9 +96,7 @@ class Runners:
     def stop(self, key: int) -> None:
         run = self.runs.get(key)
         if run is not None and not run.is_over:
-            self.end(
-                run, self.world.chance.choice((Ending.CANCELLED, Ending.DIED)) if run.has_begun else Ending.RETURNED
-            )
+            self.end(run, self.world.rng.choice((Ending.CANCELLED, Ending.DIED)) if run.has_begun else Ending.RETURNED)
 
     def runs_now(self, key: int) -> bool:
         run = self.runs.get(key)
@@ -109,45 +110,45 @@ class Runners:
         if run.is_over:
             return
         self.over(run)
-        record = self.life.core.record(run.task.key)
+        record = self.node.core.record(run.task.key)
         retry: float | None = None
         if record is not None and (run.task.attempt or 1) - uncounted_of(record) < ATTEMPTS_MAX:
-            retry = self.world.chance.uniform(0, 5)
+            retry = self.world.rng.uniform(0, 5)
         ended = RunEnd(key=run.task.key, ending=ending, error=ending.value, retry_after_s=retry)
-        self.tell(run, RunsEnded(endings=[ended]))
+        self.report(run, RunsEnded(endings=[ended]))
 
-    def tell(self, run: SimRun, event: Event) -> None:
-        def told() -> None:
+    def report(self, run: SimRun, event: Event) -> None:
+        def deliver() -> None:
             if self.runs.get(run.task.key) is run:
                 del self.runs[run.task.key]
             if run.has_begun:
-                self.life.withdrawing.withdrawals.ended(run.task.key)
-            self.life.hear(event)
+                self.node.cancel_reporter.cancelled_tasks.ended(run.task.key)
+            self.node.handle(event)
 
-        self.world.act(told, life=self.life)
+        self.world.schedule(deliver, node=self.node)
 
     def check(self, task: Task) -> None:
         def asked() -> None:
-            if not self.life.is_alive:
+            if not self.node.is_alive:
                 return
-            answer = self.world.truth(task.key)
-            self.world.act(
-                lambda: self.life.hear(CheckAnswered(key=task.key, answer=answer, why="so it said")), life=self.life
+            answer = self.world.check_answer(task.key)
+            self.world.schedule(
+                lambda: self.node.handle(CheckAnswered(key=task.key, answer=answer, why="so it said")), node=self.node
             )
 
-        self.world.act(asked)
+        self.world.schedule(asked)
 
     def lease_ends(self) -> None:
-        """The lease has ended and nothing was heard of the node: runners of claimed tasks end themselves."""
-        if self.world.now >= self.life.lease_until:
+        """Stop the claimed runs if the lease has expired, as real workers do without their node."""
+        if self.world.now >= self.node.lease_until:
             for run in list(self.runs.values()):
                 if run.session and run.has_begun:
                     self.end(run, Ending.DIED)
 
     def see_claims(self) -> None:
-        """A run that began without a claim may have one by now; from then on it is bound by the lease."""
+        """Bind runs to the lease if they started without a claim and have one now."""
         for key, run in self.runs.items():
-            _, session = self.life.core.holds(key)
+            _, session = self.node.core.holds(key)
             if not run.session and session:
                 run.session = session
                 if run.has_begun and not run.is_over:

@@ -1,4 +1,4 @@
-"""Instructions to the ledger: few calls, and each is asked until its answer is known."""
+"""Tests of `LedgerCalls`, which batches the core's instructions into ledger calls and retries until each is answered."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from tests.ledger_driver import Driver
 pytestmark = pytest.mark.unit
 
 
-class Desk:
-    """A real ledger behind futures that end when the test says so."""
+class FakeLedger:
+    """A real ledger behind futures that the test resolves."""
 
     def __init__(self) -> None:
         self.driver = Driver(keys=10_000)
@@ -63,7 +63,7 @@ class Desk:
         return name
 
     def lose(self, call_id: str) -> None:
-        """It took effect, and nobody heard the answer."""
+        """Apply the oldest call, but lose its answer."""
         _, operation, future = self.waiting.pop(0)
         self.lost[call_id] = self.driver.do(operation, self.session)
         future.set_exception(OutcomeUnknown("no answer in time", call_id))
@@ -75,48 +75,48 @@ class Desk:
         return [name for name, _, _ in self.waiting]
 
 
-class Story:
+class Harness:
     def __init__(self) -> None:
-        self.desk = Desk()
-        self.heard = 0
-        self.asking = LedgerCalls(self.desk, self.hear)
+        self.fake_ledger = FakeLedger()
+        self.wakeups = 0
+        self.calls = LedgerCalls(self.fake_ledger, self.wake)
         self.now = 50.0
 
-    def hear(self) -> None:
-        self.heard += 1
+    def wake(self) -> None:
+        self.wakeups += 1
 
     def send(self, *instructions: Any) -> list[str]:
         for instruction in instructions:
-            self.asking.add(instruction)
-        self.asking.send(self.now)
-        return self.desk.names()
+            self.calls.add(instruction)
+        self.calls.send(self.now)
+        return self.fake_ledger.names()
 
     def answer(self) -> list[Any]:
-        self.desk.answer()
-        return list(self.asking.events(self.now))
+        self.fake_ledger.answer()
+        return list(self.calls.events(self.now))
 
 
-def test_claims_of_many_records_are_one_call_that_leaves_at_once_and_whose_answer_wakes() -> None:
-    story = Story()
-    assert story.send(Claim(pairs=[(1, 0)]), Claim(pairs=[(2, 0)])) == ["claim"]
-    [event] = story.answer()
+def test_claims_are_batched_sent_immediately_and_their_answer_wakes_the_caller() -> None:
+    harness = Harness()
+    assert harness.send(Claim(pairs=[(1, 0)]), Claim(pairs=[(2, 0)])) == ["claim"]
+    [event] = harness.answer()
     assert isinstance(event, ClaimAnswered)
     assert [(answer.kind, answer.attempt) for answer in event.answers] == [(ClaimKind.GO, 1)] * 2
-    assert story.heard == 1
+    assert harness.wakeups == 1
 
 
 def test_each_sort_of_answer_becomes_its_event() -> None:
-    story = Story()
-    story.send(Claim(pairs=[(key, 0) for key in range(1, 6)]))
-    story.answer()
-    story.send(
+    harness = Harness()
+    harness.send(Claim(pairs=[(key, 0) for key in range(1, 6)]))
+    harness.answer()
+    harness.send(
         Release(pairs=[(1, 1)]),
         Fail(pairs=[(2, 1)]),
         MarkClaimed(pairs=[(3, 1)], outcome="dead"),
         MarkUnclaimed(keys=[7], outcome="done"),
         Doubt(key=4, why="who knows"),
     )
-    events = [event for _ in range(5) for event in story.answer()]
+    events = [event for _ in range(5) for event in harness.answer()]
     assert events == [
         ReleaseAnswered(keys=[1], owns=[True]),
         FailAnswered(keys=[2], owns=[True]),
@@ -124,88 +124,88 @@ def test_each_sort_of_answer_becomes_its_event() -> None:
         MarkAnswered(keys=[7], answers=[ExecuteAnswer.NEW], outcome="done"),
         DoubtAnswered(keys=[4], doubted={4}),
     ]
-    assert story.desk.driver.machine.executed.outcome(3) == "dead"
-    assert story.desk.driver.machine.claims.in_doubt() == {4: ("who knows", 0)}
+    assert harness.fake_ledger.driver.machine.executed.outcome(3) == "dead"
+    assert harness.fake_ledger.driver.machine.claims.in_doubt() == {4: ("who knows", 0)}
 
 
-def test_marks_gather_a_moment_after_each_call() -> None:
-    story = Story()
-    assert story.send(MarkClaimed(pairs=[(1, 0)], outcome="done")) == ["execute"]
-    assert story.send(MarkClaimed(pairs=[(2, 0)], outcome="done")) == ["execute"]
-    assert 0 < story.asking.wait_s(story.now, 1.0) <= GATHER_S
-    story.now += GATHER_S
-    assert story.send() == ["execute", "execute"]
+def test_marks_are_batched_briefly_after_each_call() -> None:
+    harness = Harness()
+    assert harness.send(MarkClaimed(pairs=[(1, 0)], outcome="done")) == ["execute"]
+    assert harness.send(MarkClaimed(pairs=[(2, 0)], outcome="done")) == ["execute"]
+    assert 0 < harness.calls.wait_s(harness.now, 1.0) <= GATHER_S
+    harness.now += GATHER_S
+    assert harness.send() == ["execute", "execute"]
 
 
 @pytest.mark.parametrize("is_awaited_later", [False, True])
 def test_marks_that_nothing_waits_for_are_sent_less_often(is_awaited_later: bool) -> None:
-    story = Story()
-    story.asking.is_awaited = False
-    assert story.send(MarkUnclaimed(keys=[1], outcome="done")) == ["execute"]
-    story.answer()
-    story.now += GATHER_S
-    assert story.send(MarkUnclaimed(keys=[2], outcome="done")) == []
-    assert story.asking.wait_s(story.now, 1.0) == pytest.approx(UNAWAITED_GATHER_S - GATHER_S)
+    harness = Harness()
+    harness.calls.is_awaited = False
+    assert harness.send(MarkUnclaimed(keys=[1], outcome="done")) == ["execute"]
+    harness.answer()
+    harness.now += GATHER_S
+    assert harness.send(MarkUnclaimed(keys=[2], outcome="done")) == []
+    assert harness.calls.wait_s(harness.now, 1.0) == pytest.approx(UNAWAITED_GATHER_S - GATHER_S)
     if is_awaited_later:
-        story.asking.is_awaited = True
+        harness.calls.is_awaited = True
     else:
-        story.now += UNAWAITED_GATHER_S
-    assert story.send() == ["execute"]
+        harness.now += UNAWAITED_GATHER_S
+    assert harness.send() == ["execute"]
 
 
 def test_an_unknown_outcome_is_repeated_under_its_id_and_gives_the_first_answer() -> None:
-    story = Story()
-    story.send(Claim(pairs=[(1, 0)]))
-    story.desk.lose("call-7")
-    assert story.asking.events(story.now) == []
-    assert story.send() == []
-    story.now += AGAIN_S
-    assert story.send() == ["repeat call-7"]
-    [event] = story.answer()
+    harness = Harness()
+    harness.send(Claim(pairs=[(1, 0)]))
+    harness.fake_ledger.lose("call-7")
+    assert harness.calls.events(harness.now) == []
+    assert harness.send() == []
+    harness.now += AGAIN_S
+    assert harness.send() == ["repeat call-7"]
+    [event] = harness.answer()
     assert event.answers[0].kind is ClaimKind.GO
 
 
 @pytest.mark.parametrize("error", [NoQuorum("nobody"), OutcomeUnknown("forgotten")])
-def test_a_refusal_and_a_forgotten_id_are_asked_anew(error: ConsensusError) -> None:
-    story = Story()
-    story.send(Claim(pairs=[(1, 0)]))
-    story.desk.refuse(error)
-    assert story.asking.events(story.now) == []
-    assert story.send() == []
-    assert story.asking.wait_s(story.now, 1.0) == pytest.approx(AGAIN_S)
-    story.now += AGAIN_S
-    assert story.send() == ["claim"]
-    assert story.asking.repeats == 1
+def test_a_refusal_or_a_forgotten_id_leads_to_a_new_call(error: ConsensusError) -> None:
+    harness = Harness()
+    harness.send(Claim(pairs=[(1, 0)]))
+    harness.fake_ledger.refuse(error)
+    assert harness.calls.events(harness.now) == []
+    assert harness.send() == []
+    assert harness.calls.wait_s(harness.now, 1.0) == pytest.approx(AGAIN_S)
+    harness.now += AGAIN_S
+    assert harness.send() == ["claim"]
+    assert harness.calls.repeats == 1
 
 
-def test_a_held_key_that_is_in_doubt_is_told_as_such() -> None:
-    story = Story()
-    story.send(Claim(pairs=[(1, 0), (2, 0)]))
-    story.answer()
-    story.send(Doubt(key=2, why="who knows"))
-    story.answer()
-    story.send(Claim(pairs=[(1, 0), (2, 0)]))
-    [event] = story.answer()
+def test_a_held_key_that_is_in_doubt_is_reported_as_such() -> None:
+    harness = Harness()
+    harness.send(Claim(pairs=[(1, 0), (2, 0)]))
+    harness.answer()
+    harness.send(Doubt(key=2, why="who knows"))
+    harness.answer()
+    harness.send(Claim(pairs=[(1, 0), (2, 0)]))
+    [event] = harness.answer()
     assert [answer.kind for answer in event.answers] == [ClaimKind.HELD] * 2
     assert event.doubted == {2}
-    story.desk.driver.do(operations.resolve([2], Decision.RETRY))
-    story.send(Claim(pairs=[(2, 0)]))
-    [event] = story.answer()
+    harness.fake_ledger.driver.do(operations.resolve([2], Decision.RETRY))
+    harness.send(Claim(pairs=[(2, 0)]))
+    [event] = harness.answer()
     assert event.answers[0].kind is ClaimKind.RESOLVED
 
 
 def test_calls_are_few_and_of_bounded_size() -> None:
-    story = Story()
+    harness = Harness()
     keys = range(1, 1 + 6 * CALL_KEYS_MAX)
-    assert len(story.send(MarkUnclaimed(keys=keys, outcome="done"))) == 4
-    assert story.asking.wait_s(story.now, 1.0) > 0, "what has no room waits for an answer, not in circles"
-    sizes = [call.size_bytes for _, call, _ in story.desk.waiting]
+    assert len(harness.send(MarkUnclaimed(keys=keys, outcome="done"))) == 4
+    assert harness.calls.wait_s(harness.now, 1.0) > 0, "what has no room waits for an answer, not in circles"
+    sizes = [call.size_bytes for _, call, _ in harness.fake_ledger.waiting]
     assert max(sizes) < 60_000
 
 
-def test_what_is_no_answer_of_the_ledger_ends_aloud() -> None:
-    story = Story()
-    story.send(Claim(pairs=[(1, 0)]))
-    story.desk.waiting.pop(0)[2].set_exception(ZeroDivisionError())
+def test_an_unexpected_exception_propagates() -> None:
+    harness = Harness()
+    harness.send(Claim(pairs=[(1, 0)]))
+    harness.fake_ledger.waiting.pop(0)[2].set_exception(ZeroDivisionError())
     with pytest.raises(ZeroDivisionError):
-        story.asking.events(story.now)
+        harness.calls.events(harness.now)

@@ -1,6 +1,7 @@
-"""Hundreds of histories with faults, half of them new with each day; a blow before every step of short ones; and rules switched off.
+"""Runs the task lifecycle simulation with fixed and daily seeds, with a fault before every step, and with mutants.
 
-A failure prints its seed: `python -m tests.claims --seed n --trace` plays it again, with `--harsh` if it was one of those.
+Repeat a failure with `python -m tests.claims --seed n --trace`, adding `--harsh` or `--cancelling` if it used that
+plan.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ import pytest
 from quorate.cluster.values.task import CancelState
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Guarantee
-from tests.claims.mutants import MUTANTS, OF_CANCELLATIONS, OF_POISON
-from tests.claims.plan import Blow, poison_plan
+from tests.claims.mutants import CANCELLATION_MUTANTS, MUTANTS, POISON_MUTANTS
+from tests.claims.plan import FaultKind, poison_plan
 from tests.claims.run import RAISED, every_step, play, play_seed
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
@@ -25,8 +26,8 @@ POISON_SEEDS = range(150)
 FRESH_SEEDS = 100
 STEP_SEEDS = range(6)
 MUTANT_SEEDS = range(2000)  # most mutants need fewer than 60
-RARE = {"begins-under-the-next-session"}  # one history in some thousands: too dear for each run
-MUST_BE_MET = {  # histories that never come there prove nothing about it
+RARE = {"begins-under-the-next-session"}  # needs thousands of seeds, which is too slow
+MUST_BE_COVERED = {  # cases that the seeds must cover
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"execute {answer.name}" for answer in ExecuteAnswer),
     "fail or release own",
@@ -38,24 +39,24 @@ MUST_BE_MET = {  # histories that never come there prove nothing about it
 }
 
 
-def test_hundreds_of_histories_keep_every_law() -> None:
+def test_no_seed_violates_an_invariant() -> None:
     today = datetime.now(UTC).date().toordinal() * 1_000_000
     seeds = (*FIXED_SEEDS, *range(today, today + FRESH_SEEDS))
     results = [play_seed(seed, is_harsh=is_harsh) for seed in seeds for is_harsh in (False, True)]
     assert [(result.seed, result.why) for result in results if not result.clean] == []
-    met = sum((result.checks for result in results), Counter[str]())
-    assert met.keys() >= MUST_BE_MET, f"never met: {MUST_BE_MET - met.keys()}"
+    covered = sum((result.checks for result in results), Counter[str]())
+    assert covered.keys() >= MUST_BE_COVERED, f"never met: {MUST_BE_COVERED - covered.keys()}"
 
 
-def test_what_is_told_of_a_cancellation_is_true_and_stays_so() -> None:
+def test_cancellation_results_are_correct_and_final() -> None:
     today = datetime.now(UTC).date().toordinal() * 1_000_000
     seeds = (*CANCELLING_SEEDS, *range(today, today + FRESH_SEEDS))
     results = [play_seed(seed, is_cancelling=True) for seed in seeds]
     assert [(result.seed, result.why) for result in results if not result.clean] == []
-    met = sum((result.checks for result in results), Counter[str]())
-    rare = {CancelState.UNKNOWN, CancelState.IN_DOUBT}  # no key is in doubt before ten minutes are over
-    told = {f"told: {state.value}" for state in CancelState if state not in rare}
-    assert met.keys() >= told, f"never met: {told - met.keys()}"
+    covered = sum((result.checks for result in results), Counter[str]())
+    rare = {CancelState.UNKNOWN, CancelState.IN_DOUBT}  # a key is in doubt only after ten minutes
+    expected = {f"told: {state.value}" for state in CancelState if state not in rare}
+    assert covered.keys() >= expected, f"never met: {expected - covered.keys()}"
 
 
 def test_a_task_that_kills_its_node_does_so_three_times_at_most_and_takes_no_other_task_with_it() -> None:
@@ -64,24 +65,24 @@ def test_a_task_that_kills_its_node_does_so_three_times_at_most_and_takes_no_oth
     assert any(result.checks["node killed 3 times by one task"] for result in results)
 
 
-@pytest.mark.parametrize("mutant", sorted(OF_POISON))
-def test_a_checker_finds_a_rule_of_isolation_that_is_switched_off(mutant: str) -> None:
+@pytest.mark.parametrize("mutant", sorted(POISON_MUTANTS))
+def test_an_isolation_mutant_is_detected(mutant: str) -> None:
     found = (play(poison_plan(seed), mutant=mutant).why for seed in MUTANT_SEEDS)
     first = next((why for why in found if why is not None), None)
     assert first is not None
     assert not first.startswith(RAISED), first
 
 
-@pytest.mark.parametrize("blow", Blow)
+@pytest.mark.parametrize("fault_kind", FaultKind)
 @pytest.mark.parametrize("guarantee", Guarantee)
-def test_a_blow_before_any_step_breaks_no_law(guarantee: Guarantee, blow: Blow) -> None:
+def test_a_fault_before_any_step_violates_no_invariant(guarantee: Guarantee, fault_kind: FaultKind) -> None:
     for seed in STEP_SEEDS:
-        results = every_step(seed, guarantee, blow)
+        results = every_step(seed, guarantee, fault_kind)
         assert results
         assert [(seed, step, each.why) for step, each in enumerate(results, 1) if not each.clean] == []
 
 
-def test_a_seed_is_one_history() -> None:
+def test_a_seed_is_deterministic() -> None:
     first: list[str] = []
     second: list[str] = []
     play_seed(21, trace=first.append)
@@ -90,7 +91,7 @@ def test_a_seed_is_one_history() -> None:
 
 
 @pytest.mark.parametrize("mutant", sorted(MUTANTS.keys() - RARE))
-def test_a_judge_finds_a_rule_that_is_switched_off(mutant: str) -> None:
+def test_a_mutant_is_detected(mutant: str) -> None:
     found = (
         play_seed(seed, mutant=mutant, is_harsh=is_harsh).why for seed in MUTANT_SEEDS for is_harsh in (True, False)
     )
@@ -99,8 +100,8 @@ def test_a_judge_finds_a_rule_that_is_switched_off(mutant: str) -> None:
     assert not first.startswith(RAISED), first
 
 
-@pytest.mark.parametrize("mutant", sorted(OF_CANCELLATIONS))
-def test_a_judge_finds_a_rule_of_cancellations_that_is_switched_off(mutant: str) -> None:
+@pytest.mark.parametrize("mutant", sorted(CANCELLATION_MUTANTS))
+def test_a_cancellation_mutant_is_detected(mutant: str) -> None:
     found = (play_seed(seed, mutant=mutant, is_cancelling=True).why for seed in MUTANT_SEEDS)
     first = next((why for why in found if why is not None), None)
     assert first is not None

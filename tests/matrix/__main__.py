@@ -1,11 +1,11 @@
-"""`make matrix`: plays the cells and writes results.json and the tables of docs/develop/failure-matrix.md.
+"""`make matrix`: runs the failure matrix, and writes results.json and the tables in docs/develop/failure-matrix.md.
 
-    python -m tests.matrix                       all simulated cells, the chosen ones with real processes
-    python -m tests.matrix --every               all cells with real processes: about an hour
-    python -m tests.matrix --only "begun /"      those whose names have this in them; the other results stay
+- `python -m tests.matrix`: simulate all cells, and run the chosen ones with real processes.
+- `--every`: run all cells with real processes, which takes about an hour.
+- `--only "begun /"`: run only the cells whose names contain this text, and keep the other results.
 
-Real cells are played in JOBS clusters at a time, each with a broker of its own. A cell that was not led to its point is tried once more in
-a new cluster. A cell that breaks its guarantee is told, and makes the command fail; its former result stays, and the page as it is.
+A real cell that does not reach its point is tried once more in a new cluster. A cell that violates its guarantee fails
+the command, and leaves its previous result and the page unchanged.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.matrix.table import write_page
 from tests.matrix.together import Played, play_in_one_cluster
 
 JOBS: Final = 2  # clusters at a time: each is three nodes and a broker
-CELLS_A_CLUSTER: Final = 12
+CELLS_PER_CLUSTER: Final = 12
 TRIES_MAX: Final = 2
 
 
@@ -40,7 +40,7 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=JOBS)
     arguments = parser.parse_args()
     parts = arguments.only or [""]
-    wanted = [cell for cell in results.sensible() if any(part in cell.name for part in parts)]
+    wanted = [cell for cell in results.applicable() if any(part in cell.name for part in parts)]
     real = [] if arguments.simulated else wanted if arguments.every else [c for c in many() if c in wanted]
     began_s = time.monotonic()
     with ProcessPoolExecutor(arguments.jobs, get_context("spawn")) as pool:
@@ -55,7 +55,7 @@ def main() -> int:
     for fault in faults:
         print(f"FAULT {fault}")
     results.write(results.read() | found)  # another command may have written the other cells meanwhile
-    if not faults and results.read().keys() == {cell.name for cell in results.sensible()}:
+    if not faults and results.read().keys() == {cell.name for cell in results.applicable()}:
         write_page(results.read())
     return 1 if faults else 0
 
@@ -74,11 +74,11 @@ def _simulate(pool: ProcessPoolExecutor, wanted: Sequence[Cell]) -> dict[str, Re
 
 
 def _play(pool: ProcessPoolExecutor, real: Sequence[Cell], found: dict[str, Result]) -> list[str]:
-    """-> what went wrong."""
+    """Run cells with real processes and add the results to `found`. Return the failures."""
     faults: list[str] = []
     left = list(real)
     for _ in range(TRIES_MAX):
-        parts = [left[start : start + CELLS_A_CLUSTER] for start in range(0, len(left), CELLS_A_CLUSTER)]
+        parts = [left[start : start + CELLS_PER_CLUSTER] for start in range(0, len(left), CELLS_PER_CLUSTER)]
         futures: list[Future[list[Played]]] = [pool.submit(play_in_one_cluster, part) for part in parts]
         faults, left = [], []
         for part, future in zip(parts, futures, strict=True):

@@ -1,6 +1,7 @@
-"""The cells of the matrix: a point, a guarantee and a fault; which of them make no sense, and what each may come to.
+"""The cells of the failure matrix, and the outcomes that are allowed for each.
 
-What a cell may come to is what docs/use/guarantees.md promises, not what the system does: a result that is not allowed here is a defect.
+A cell combines a crash point in a task's life, a guarantee and a fault. The allowed outcomes come from
+docs/use/guarantees.md, so any other outcome is a bug.
 """
 
 from __future__ import annotations
@@ -44,22 +45,22 @@ class Cell:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ending:
-    """One way in which a cell may end: `effects` as the witness counted them."""
+    """An outcome of a cell. `effects` is the number of effects that the witness recorded."""
 
     end: End
     effects: int
 
 
 def cells() -> Iterator[Cell]:
-    """All, also those without sense."""
+    """Yield all combinations, including those that do not apply."""
     for point in POINTS:
         for guarantee in Guarantee:
             for fault in Fault:
                 yield Cell(point=point, guarantee=guarantee, fault=fault)
 
 
-def why_senseless(cell: Cell) -> str | None:
-    """Why there is nothing to try, None if there is."""
+def why_inapplicable(cell: Cell) -> str | None:
+    """Return why this cell does not apply, or None if it does."""
     if cell.guarantee not in cell.point.guarantees:
         return cell.point.why_not
     if cell.fault is Fault.WORKER_KILLED and cell.point.who is not Who.WORKER:
@@ -68,7 +69,7 @@ def why_senseless(cell: Cell) -> str | None:
 
 
 def why_not_allowed(cell: Cell, ending: Ending) -> str | None:
-    """What of the guarantee is broken by this ending, None if nothing is."""
+    """Return how this outcome violates the cell's guarantee, or None if it does not."""
     end, effects, course = ending.end, ending.effects, cell.point.course
     if end is End.DONE and effects == 0:
         return "it is done, and its effect never happened"

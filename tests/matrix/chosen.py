@@ -1,6 +1,6 @@
-"""Which cells are played with real processes: the many of `make matrix`, and the few of `make test`, chosen by risk.
+"""Selects the cells of the failure matrix that run with real processes: `many` in `make matrix`, `few` in `make test`.
 
-Where a node is killed decides most, so that fault is tried at every point. The others are tried where they meet something half done.
+Worker and node kills are tried at every point. Other faults are tried where they can interrupt something.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.executor import Guarantee
-from tests.matrix.cells import Cell, Fault, cells, why_senseless
+from tests.matrix.cells import Cell, Fault, cells, why_inapplicable
 
 AT: Final = {
     Fault.NODE_PAUSED: {
@@ -53,7 +53,7 @@ AT: Final = {
     },
 }
 EXACTLY, AT_LEAST, AT_MOST = Guarantee.EXACTLY_ONCE, Guarantee.AT_LEAST_ONCE, Guarantee.AT_MOST_ONCE
-FEW: Final = (  # in this order: what leaves the cluster whole comes first
+FEW: Final = (  # faults that leave the cluster intact come first
     ("in-effect", EXACTLY, Fault.WORKER_KILLED),
     ("after-effect", EXACTLY, Fault.WORKER_KILLED),
     ("after-effect", AT_MOST, Fault.WORKER_KILLED),
@@ -77,17 +77,20 @@ CLAIMED_POINTS: Final = {"before-claim", "after-claim", "recovery-claimed"}
 
 
 def many() -> list[Cell]:
-    """A first at-least-once run is only claimed of a partition that was just taken over with a backlog: that is left to the simulation."""
+    """Return the cells for `make matrix`.
+
+    Claims of a first at-least-once run are only simulated, since they need a partition takeover with a backlog.
+    """
     return [
         cell
         for cell in cells()
-        if why_senseless(cell) is None
+        if why_inapplicable(cell) is None
         and not (cell.guarantee is AT_LEAST and cell.point.name in CLAIMED_POINTS)
         and (cell.fault in (Fault.WORKER_KILLED, Fault.NODE_KILLED) or cell.point.name in AT[cell.fault])
     ]
 
 
 def few() -> list[Cell]:
-    wanted = {named: place for place, named in enumerate(FEW)}
+    wanted = {named: index for index, named in enumerate(FEW)}
     found = [cell for cell in cells() if (cell.point.name, cell.guarantee, cell.fault) in wanted]
     return sorted(found, key=lambda cell: wanted[cell.point.name, cell.guarantee, cell.fault])

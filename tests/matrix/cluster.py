@@ -1,6 +1,6 @@
-"""A cluster that can be struck: three nodes that stop where they are told to, a broker, a witness and a desk, all of them our own.
+"""The real cluster of the failure matrix: three nodes with breakpoints, a broker, and a witness that counts effects.
 
-Nodes end when this process does: their standard input ends with it.
+The nodes exit when this process does, because their stdin closes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
 from tests.chaos.key_service.witness import WitnessProcess, read_log
 from tests.matrix.cells import End
-from tests.matrix.desk import NODE, OUTCOME, Desk
+from tests.matrix.desk import NODE, OUTCOME, BreakpointServer
 
 ROOT: Final = Path(__file__).parents[2]
 NAMES: Final = ("node1", "node2", "node3")
@@ -31,13 +31,13 @@ HANDLERS: Final = "tests.matrix.handlers"
 READY_S: Final = 60.0
 END_S: Final = 20.0
 NOWHERE: Final = "nowhere"
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 CALL_S: Final = 20.0
 ANSWER_S: Final = 1.0
 
 
 class NotReady(Exception):
-    """A node did not come up, or did not stay up; the text has its last words."""
+    """A node did not start or has exited. The message includes the end of its log."""
 
 
 class Cluster:
@@ -56,7 +56,7 @@ class Cluster:
             stack.callback(self.broker.stop)
             self.broker.start()
             stack.enter_context(self.witness)
-            self.desk = stack.enter_context(Desk())
+            self.breakpoints = stack.enter_context(BreakpointServer())
             stack.callback(self.kill, NAMES)
             for name in NAMES:
                 self.start(name)
@@ -83,10 +83,10 @@ class Cluster:
             "--name": name,
             "--workers": "1",
         }
-        words = [word for option in options.items() for word in option]
+        arguments = [part for option in options.items() for part in option]
         with (data_dir / "node.log").open("ab") as log:
             self._nodes[name] = subprocess.Popen(
-                [sys.executable, "-m", "tests.matrix.launcher", self.desk.address, "node", *words],
+                [sys.executable, "-m", "tests.matrix.launcher", self.breakpoints.address, "node", *arguments],
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
@@ -96,33 +96,33 @@ class Cluster:
             )
 
     def kill(self, names: Iterable[str]) -> None:
-        """SIGKILL to all of them, one straight after the other; returns when they are gone."""
+        """Send SIGKILL to all these nodes, then wait for them to exit."""
         ended = [self._nodes.pop(name) for name in names if name in self._nodes]
         for process in ended:
             process.send_signal(signal.SIGKILL)
         for process in ended:
             process.wait(END_S)
             assert process.stdin is not None
-            with suppress(BrokenPipeError):  # what it never read
+            with suppress(BrokenPipeError):  # unread input
                 process.stdin.close()
 
     def send_signal(self, name: str, number: signal.Signals) -> None:
         self._nodes[name].send_signal(number)
 
     def process_ids(self, name: str) -> list[int]:
-        """Of the node and of all that it started, its workers among them."""
+        """Return the process IDs of the node and all its descendants."""
         node = psutil.Process(self._nodes[name].pid)
         return [node.pid, *(child.pid for child in node.children(recursive=True))]
 
     def start_missing(self) -> None:
-        """All three run afterwards, and are ready."""
+        """Start the nodes that are not running, and wait until all are ready."""
         for name in NAMES:
             if name not in self._nodes:
                 self.start(name)
         self.await_ready(NAMES)
 
     def await_ready(self, names: Iterable[str]) -> None:
-        """Also: they have a leader, and own all partitions among them as far as they can tell."""
+        """Wait until these nodes are ready and know a leader."""
         wanted = set(names)
         with self.client_of(NAMES) as client:
 
@@ -130,7 +130,7 @@ class Cluster:
                 for name in wanted:
                     code = self._nodes[name].poll()
                     if code is not None:
-                        raise NotReady(f"{name} ended with {code}: {self._last_words(name)}")
+                        raise NotReady(f"{name} ended with {code}: {self._log_tail(name)}")
                 views = [view for view in client.nodes() if view.ready and view.leader is not None]
                 return wanted <= {view.name for view in views}
 
@@ -148,37 +148,37 @@ class Cluster:
         return found
 
     def client_of(self, names: Iterable[str]) -> Client:
-        """It knows these nodes only, and draws each key alone."""
+        """Return a client that uses only these nodes and reserves one key at a time."""
         return Client(",".join(self.apis[name] for name in names), timeout_s=CALL_S, keys_block=1)
 
     def stop_at(self, point: str, key: int, nodes: Iterable[str]) -> None:
-        """From now on the first of `nodes` that comes there is held at the desk."""
-        self.desk.hold(point, frozenset(nodes))
+        """Set a breakpoint that holds the first of `nodes` to reach `point` with this key."""
+        self.breakpoints.hold(point, frozenset(nodes))
         for name in self._nodes:
             self._write(name, f"{point} {key}")
 
     def stop_nowhere(self) -> None:
         self.stop_at(NOWHERE, 0, ())
 
-    # -- what is seen from outside
+    # -- observations
 
     def end_of(self, key: int) -> End | None:
-        """As the ledger of a node that answers shows it; None while it is open."""
+        """Return how the key ended according to any node's ledger, or None if it has not ended."""
         for name in self._nodes:
-            said = self._said(name, key)
-            if said is not None:
-                return said
+            end = self._query_end(name, key)
+            if end is not None:
+                return end
         return None
 
-    def _said(self, name: str, key: int) -> End | None:
-        """None also of one that does not answer: it is paused, or just starting."""
-        self.desk.forget_answer(name, key)
+    def _query_end(self, name: str, key: int) -> End | None:
+        """Ask one node how the key ended. Also returns None if the node does not answer."""
+        self.breakpoints.forget_answer(name, key)
         self._write(name, f"{OUTCOME} {key}")
-        answer = self.desk.await_answer(name, key, ANSWER_S)
+        answer = self.breakpoints.await_answer(name, key, ANSWER_S)
         return End(answer) if answer else None
 
     def _write(self, name: str, line: str) -> None:
-        """A node that is gone hears nothing."""
+        """Write a line to the node's stdin, unless it has exited."""
         pipe = self._nodes[name].stdin
         assert pipe is not None
         with suppress(BrokenPipeError):
@@ -188,15 +188,15 @@ class Cluster:
     def effects(self, key: int) -> int:
         return sum(line.split()[0] == str(key) for line in read_log(self.witness.log))
 
-    def wait_until(self, is_so: Callable[[], bool], timeout_s: float, what: str) -> None:
+    def wait_until(self, condition: Callable[[], bool], timeout_s: float, what: str) -> None:
         deadline = time.monotonic() + timeout_s
-        while not is_so():
+        while not condition():
             if time.monotonic() >= deadline:
-                logs = "; ".join(f"{name}: {self._last_words(name)}" for name in self._nodes)
+                logs = "; ".join(f"{name}: {self._log_tail(name)}" for name in self._nodes)
                 raise NotReady(f"not within {timeout_s:g} s: {what} ({logs})")
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
-    def _last_words(self, name: str) -> str:
+    def _log_tail(self, name: str) -> str:
         log = (self.folder / name / "node.log").read_bytes()[-2000:]
         lines = log.decode("utf-8", "replace").strip().splitlines()
         return " | ".join(lines[-3:])

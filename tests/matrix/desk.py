@@ -1,8 +1,7 @@
-"""Where processes under test report that they are at a point, and wait there until they are let go.
+"""Breakpoints across processes, which let the failure matrix inject a fault at an exact point in a task's life.
 
-A process calls `report(address, point, key)`: it tells who it is and blocks until the desk answers or its connection ends. The first
-one that reports what the test waits for is held; every other one, and every later one of the same point, is let go at once. So a point
-is held once a cell, whoever comes there next. Bounds: CALLERS_MAX connections; REPORT_BYTES_MAX a report.
+A node or worker calls `report(address, point, key)`, which blocks until the test's `BreakpointServer` releases it. The
+server holds only the first process that reaches the awaited point, and releases all others immediately.
 """
 
 from __future__ import annotations
@@ -19,9 +18,9 @@ from typing import Final
 CALLERS_MAX: Final = 64
 REPORT_BYTES_MAX: Final = 4096
 GO: Final = b"go\n"
-LOOK_S: Final = 0.2
-OUTCOME: Final = "outcome"  # a node was asked how a key has ended: its answer follows the word
-NODE: Final = "QUORATE_MATRIX_NODE"  # the environment of a node and of all that it forks
+POLL_S: Final = 0.2
+OUTCOME: Final = "outcome"  # prefix of a node's answer to the question of how a key ended
+NODE: Final = "QUORATE_MATRIX_NODE"  # environment variable with the node's name, which its workers inherit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,33 +34,33 @@ class Report:
 
 
 def report(address: str, point: str, key: int) -> None:
-    """Waits for as long as the desk wants. A desk that is gone holds nobody."""
+    """Report a point and block until released. Returns immediately if the server is gone."""
     host, _, port = address.rpartition(":")
-    said = {"point": point, "key": key, "node": os.environ.get(NODE, ""), "pid": os.getpid()}
+    fields = {"point": point, "key": key, "node": os.environ.get(NODE, ""), "pid": os.getpid()}
     try:
-        with socket.create_connection((host, int(port)), 5.0) as desk:
-            desk.settimeout(None)
-            desk.sendall(json.dumps(said).encode() + b"\n")
-            desk.recv(len(GO))
+        with socket.create_connection((host, int(port)), 5.0) as connection:
+            connection.settimeout(None)
+            connection.sendall(json.dumps(fields).encode() + b"\n")
+            connection.recv(len(GO))
     except OSError:
         return
 
 
 class Held:
-    """A process at its point. `is_gone`: it has ended, or its machine has."""
+    """A process that is blocked at a breakpoint."""
 
     def __init__(self, report: Report, connection: socket.socket) -> None:
         self.report = report
         self._connection = connection
 
-    def let_go(self) -> None:
-        """Idempotent; also of one that is gone."""
+    def release(self) -> None:
+        """Let the process continue. Safe to repeat, and to call after the process has exited."""
         with suppress(OSError):
             self._connection.sendall(GO)
         self._connection.close()
 
     def await_gone(self, timeout_s: float) -> bool:
-        """True when its end of the connection was closed: nobody waits there any more."""
+        """Return whether the process closes its connection, by exiting, within the timeout."""
         self._connection.settimeout(timeout_s)
         try:
             return self._connection.recv(1) == b""
@@ -71,23 +70,23 @@ class Held:
             return True
 
 
-class Desk:
-    """One point is awaited at a time; `nodes` of the report, if it is to be one of these."""
+class BreakpointServer:
+    """Receives the reports of processes, with one breakpoint set at a time."""
 
     def __init__(self) -> None:
-        self._door = socket.create_server(("127.0.0.1", 0), backlog=CALLERS_MAX)
-        self._door.settimeout(LOOK_S)
-        self.address = "{}:{}".format(*self._door.getsockname())
+        self._listener = socket.create_server(("127.0.0.1", 0), backlog=CALLERS_MAX)
+        self._listener.settimeout(POLL_S)
+        self.address = "{}:{}".format(*self._listener.getsockname())
         self._lock = threading.Condition()
         self._wanted: tuple[str, frozenset[str]] | None = None
         self._held: Held | None = None
         self._answers: dict[tuple[str, int], str] = {}  # by node and key
         self._is_open = True
-        self._thread = threading.Thread(target=self._serve, name="desk", daemon=True)
+        self._thread = threading.Thread(target=self._serve, name="breakpoints", daemon=True)
         self._thread.start()
 
     def hold(self, point: str, nodes: frozenset[str]) -> None:
-        """From now on the first at `point` on one of `nodes` is held."""
+        """Hold the next process that reaches `point` on one of `nodes`."""
         with self._lock:
             self._wanted, self._held = (point, nodes), None
 
@@ -101,21 +100,21 @@ class Desk:
             self._answers.pop((node, key), None)
 
     def await_answer(self, node: str, key: int, timeout_s: float) -> str | None:
-        """How the key has ended, "" when it has not; None without an answer."""
+        """Return how the key ended, "" if it has not ended, or None if the node does not answer."""
         with self._lock:
             self._lock.wait_for(lambda: (node, key) in self._answers, timeout_s)
             return self._answers.get((node, key))
 
     def close(self) -> None:
-        """Whoever is held is let go."""
+        """Release the held process and stop the server."""
         with self._lock:
             self._is_open = False
             if self._held is not None:
-                self._held.let_go()
+                self._held.release()
         self._thread.join(5.0)
-        self._door.close()
+        self._listener.close()
 
-    def __enter__(self) -> Desk:
+    def __enter__(self) -> BreakpointServer:
         return self
 
     def __exit__(self, *_: type[BaseException] | BaseException | TracebackType | None) -> None:
@@ -124,7 +123,7 @@ class Desk:
     def _serve(self) -> None:
         while self._is_open:
             try:
-                connection, _ = self._door.accept()
+                connection, _ = self._listener.accept()
             except TimeoutError:
                 continue
             found = _read(connection)
@@ -145,7 +144,7 @@ class Desk:
                     self._held = held
                     self._lock.notify_all()
                     return
-        held.let_go()
+        held.release()
 
 
 def _read(connection: socket.socket) -> Report | None:

@@ -1,8 +1,8 @@
-"""The handlers of the matrix: one effect each, noted by the outside witness, with stops at the desk on the way.
+"""The handlers of the failure matrix. Each has one effect, and reports breakpoints before, during and after it.
 
-The line `KEY ATTEMPT` at the witness is the effect; the check asks the witness whether there is one of the key. A line is sent in two
-halves, so that an effect can be half on its way: the first half alone is none. The witness takes any number of lines of a key: it
-counts, and fences nothing off.
+The effect is a line `KEY ATTEMPT` recorded by the witness process, and the check asks the witness whether the key has a
+line. The line is sent in two halves, so that a fault can interrupt it. The witness only counts lines; it does no
+fencing.
 """
 
 from __future__ import annotations
@@ -13,17 +13,21 @@ from quorate.executor import Context, Guarantee, Retry, checks, handler
 from tests.chaos.key_service.witness import Witness
 from tests.matrix.desk import report
 
-SETTLE_S = 0.3  # what a dead process has sent is at the witness within this
+SETTLE_S = 0.3  # data sent by a killed process reaches the witness within this time
 ONCE = Retry(max_attempts=1)
 SOON = Retry(base_s=0.05, cap_s=0.2)
 
 
 class Failed(Exception):
-    """An attempt that was to fail."""
+    """A deliberate failure of an attempt."""
 
 
 def was_noted(order: dict[str, Any], context: Context) -> bool | None:
-    report(order["desk"], "check-asked" if context.attempt == 2 and order["fails"] else "recovery-asked", context.key)
+    report(
+        order["breakpoints"],
+        "check-asked" if context.attempt == 2 and order["fails"] else "recovery-asked",
+        context.key,
+    )
     if order["is_blind"]:
         return None
     with Witness(order["witness"]) as witness:
@@ -34,14 +38,18 @@ noted = checks.callback(was_noted, settle_s=SETTLE_S)
 
 
 def run(order: dict[str, Any], context: Context) -> str | None:
-    """`order`: `witness` and `desk`, how many attempts it `fails`, whether it `returns` something, whether its check `is_blind`."""
-    desk, key = order["desk"], context.key
-    report(desk, "begun", key)
+    """Run one attempt.
+
+    `order` has the addresses `witness` and `breakpoints`, the number of attempts that `fails`, whether the handler
+    `returns` a value, and whether its check `is_blind`, which means that it always answers unknown.
+    """
+    breakpoints, key = order["breakpoints"], context.key
+    report(breakpoints, "begun", key)
     if context.attempt <= order["fails"]:
         raise Failed(f"attempt {context.attempt} fails as it was told to")
     with Witness(order["witness"]) as witness:
-        witness.tell(f"{key} {context.attempt}", midway=lambda: report(desk, "in-effect", key))
-    report(desk, "after-effect", key)
+        witness.tell(f"{key} {context.attempt}", midway=lambda: report(breakpoints, "in-effect", key))
+    report(breakpoints, "after-effect", key)
     return "noted" if order["returns"] else None
 
 

@@ -1,7 +1,7 @@
-"""How a real node is stopped at a point: which function is about to be called, or has just returned, with the marked task in its hands.
+"""Maps each crash point of the failure matrix to the function of a real node where its breakpoint is set.
 
-Nothing in the product knows of this: the launcher (`launcher.py`) wraps these functions before it starts the node, and `test_frame.py` sees
-to it that each of them still exists. Points within a handler or a check have no function here: those report themselves (`handlers.py`).
+`launcher.py` wraps these functions before it starts the node, and `test_frame.py` checks that they still exist. Points
+inside a handler or a check are reported by `handlers.py` instead.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Place = tuple[str, int, int]  # topic, partition, offset
 
 @dataclass(slots=True, kw_only=True)
 class Marked:
-    """The task that is to be stopped; what the launcher was told last. `places`: where this node has read it."""
+    """The current breakpoint and its task. `places` are the Kafka positions at which this node has read the task."""
 
     point: str
     key: int
@@ -31,12 +31,12 @@ class Marked:
         return encode_key(self.key)
 
 
-Concerns = Callable[..., bool]  # (marked, *arguments of the call, and what it returned if `is_after`)
+Concerns = Callable[..., bool]  # (marked, *arguments of the call) -> whether the call involves the marked task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hook:
-    """`target`: "module:Class.function"."""
+    """A breakpoint before or after a function. `target` has the form "module:Class.function"."""
 
     target: str
     concerns: Concerns
@@ -48,14 +48,14 @@ READ: Final = f"{QUEUES}._admit"  # called on the owner, and on a borrower too
 
 
 def places_read(marked: Marked, _flow: Any, records: Any) -> Iterable[Place]:
-    """Where in this delivery the marked task stands."""
+    """Yield the positions of the marked task among these records."""
     for key, offset in zip(records.keys, records.offsets, strict=True):
         if key == marked.record_key:
             yield records.place.topic, records.place.partition, offset
 
 
 def find(target: str) -> tuple[Any, str]:
-    """The class, and the name of its function. Raises AttributeError, ImportError."""
+    """Return the class and the function name of a target. Raises `AttributeError` or `ImportError`."""
     module, _, path = target.partition(":")
     owner: Any = importlib.import_module(module)
     *classes, name = path.split(".")
@@ -90,24 +90,24 @@ def _offered(marked: Marked, _executor: Any, tasks: Any) -> bool:
     return any(task.key == marked.key for task in tasks)
 
 
-def _answered(*sorts: CallKind) -> Concerns:
-    def concerns(marked: Marked, _asking: Any, call: Any, _answers: Any) -> bool:
-        return call.queue[0] in sorts and marked.key in set(call.keys())
+def _answered(*kinds: CallKind) -> Concerns:
+    def concerns(marked: Marked, _calls: Any, call: Any, _answers: Any) -> bool:
+        return call.queue[0] in kinds and marked.key in set(call.keys())
 
     return concerns
 
 
-def _recovered(marked: Marked, asking: Any, call: Any, answers: Any) -> bool:
-    if not _answered(CallKind.CLAIM)(marked, asking, call, answers):
+def _recovered(marked: Marked, calls: Any, call: Any, answers: Any) -> bool:
+    if not _answered(CallKind.CLAIM)(marked, calls, call, answers):
         return False
     return bool(answers[call.keys().index(marked.key)].kind is ClaimKind.RECOVER)
 
 
-def _stored(word: str) -> Concerns:
-    """`word`: of the topic's name."""
+def _stored(part: str) -> Concerns:
+    """Match writes of the marked task to a topic with this part in its name."""
 
     def concerns(marked: Marked, _producer: Any, topic: str, records: Any, *_: Any, **__: Any) -> bool:
-        return word in topic.split(".") and any(key == marked.record_key for key, _ in records)
+        return part in topic.split(".") and any(key == marked.record_key for key, _ in records)
 
     return concerns
 
@@ -120,7 +120,7 @@ def _step(marked: Marked, _flow: Any, step: Any) -> bool:
     return bool(step.key == marked.record_key)
 
 
-def _checked(marked: Marked, _rules: Any, task: Any, _word: Any) -> bool:
+def _checked(marked: Marked, _rules: Any, task: Any, _answer: Any) -> bool:
     return bool(task.key == marked.key)
 
 

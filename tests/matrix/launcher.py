@@ -1,10 +1,9 @@
-"""Starts `quorate node` in this process after the functions of `hooks.py` were wrapped, so that the node can be stopped between two steps.
+"""Runs `quorate node` with breakpoints around the functions listed in `hooks.py`.
 
-    python -m tests.matrix.launcher DESK node --listen ..
+Usage: `python -m tests.matrix.launcher BREAKPOINT_SERVER node --listen ...`
 
-Lines on standard input name what is to be stopped: "POINT KEY". At the first call that concerns it the calling thread reports to the
-desk and waits there. "outcome KEY" asks how a key has ended: the desk hears that too. When standard input ends, the test is gone: so is
-the node then. Leases are shorter here than by default, so that a takeover takes seconds; nothing else is changed.
+A line "POINT KEY" on stdin sets the breakpoint. A line "outcome KEY" makes the node report how that key ended. The node
+exits when stdin closes. Its lease and its time until doubt are shortened to a few seconds.
 """
 
 from __future__ import annotations
@@ -23,25 +22,25 @@ from tests.matrix.desk import OUTCOME, report
 from tests.matrix.hooks import HOOKS, READ, Hook, Marked, find, places_read
 
 LEASE_S: Final = 5.0
-CHECK_FOR_S: Final = 3.0  # then what its check cannot tell is in doubt
+CHECK_FOR_S: Final = 3.0  # a task is in doubt after its check has answered unknown for this long
 
 
 def main() -> None:
-    desk, *words = sys.argv[1:]
+    breakpoints, *argv = sys.argv[1:]
     marked = Marked(point="", key=0, places=set())
     ledgers: list[KeyService] = []
     _shorten(ledgers)
     _observe(marked)
     for point, hook in HOOKS.items():
-        _wrap(hook, point, marked, desk)
-    threading.Thread(target=_listen, args=(marked, ledgers, desk), name="matrix", daemon=True).start()
-    from quorate.cluster.cli.main import app  # last: some of it takes what is wrapped by name
+        _wrap(hook, point, marked, breakpoints)
+    threading.Thread(target=_listen, args=(marked, ledgers, breakpoints), name="matrix", daemon=True).start()
+    from quorate.cluster.cli.main import app  # last, because it imports some wrapped functions by name
 
-    app(words)
+    app(argv)
 
 
 def _shorten(ledgers: list[KeyService]) -> None:
-    """`ledgers` gets that of the node, as soon as there is one."""
+    """Shorten the node's timeouts, and append its `KeyService` to `ledgers` when it is created."""
     from quorate.cluster.engine.life import run_rules as runs
     from quorate.cluster.node import node
 
@@ -65,24 +64,22 @@ def _observe(marked: Marked) -> None:
     setattr(owner, name, noted)
 
 
-def _wrap(hook: Hook, point: str, marked: Marked, desk: str) -> None:
+def _wrap(hook: Hook, point: str, marked: Marked, breakpoints: str) -> None:
     owner, name = find(hook.target)
-    setattr(owner, name, _stopping(vars(owner)[name], hook, point, marked, desk))
+    setattr(owner, name, _stopping(vars(owner)[name], hook, point, marked, breakpoints))
 
 
-def _stopping(step: Callable[..., Any], hook: Hook, point: str, marked: Marked, desk: str) -> Callable[..., Any]:
+def _stopping(step: Callable[..., Any], hook: Hook, point: str, marked: Marked, breakpoints: str) -> Callable[..., Any]:
     def stop(*arguments: Any, **options: Any) -> None:
         if marked.point != point:
             return
         try:
-            is_so = hook.concerns(marked, *arguments, **options)
-        except (
-            Exception
-        ):  # the function is called otherwise than the table says: no cell of this point would say anything
+            matches = hook.concerns(marked, *arguments, **options)
+        except Exception:  # the function's signature no longer matches the hook
             traceback.print_exc()
             os._exit(1)
-        if is_so:
-            report(desk, point, marked.key)
+        if matches:
+            report(breakpoints, point, marked.key)
 
     @wraps(step)
     def wrapped(*arguments: Any, **options: Any) -> Any:
@@ -96,18 +93,18 @@ def _stopping(step: Callable[..., Any], hook: Hook, point: str, marked: Marked, 
     return wrapped
 
 
-def _listen(marked: Marked, ledgers: list[KeyService], desk: str) -> None:
+def _listen(marked: Marked, ledgers: list[KeyService], breakpoints: str) -> None:
     for line in sys.stdin:
-        word, key = line.split()
-        if word == OUTCOME:
-            report(desk, f"{OUTCOME} {_outcome(ledgers, int(key))}", int(key))
+        command, key = line.split()
+        if command == OUTCOME:
+            report(breakpoints, f"{OUTCOME} {_outcome(ledgers, int(key))}", int(key))
         else:
-            marked.point, marked.key, marked.places = word, int(key), set()
+            marked.point, marked.key, marked.places = command, int(key), set()
     os._exit(1)
 
 
 def _outcome(ledgers: list[KeyService], key: int) -> str:
-    """As this node's replica shows it; "" while it is open."""
+    """Return the key's outcome in this node's replica, or "" if it has none yet."""
     for ledger in ledgers:
         with suppress(Exception):  # it is not started yet
             claim = ledger.claim_of(key)

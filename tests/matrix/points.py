@@ -1,7 +1,7 @@
-"""The named points of the life of a task: each lies between two steps, and a blow may fall there.
+"""The crash points of the failure matrix: named moments between two steps of a task's life.
 
-A point belongs to one *course* that a life can take: undisturbed, with a first attempt that fails, with a node that is lost on the way, and
-so on. How a simulated cluster is stopped there says `sites.py`, how a real process is says `hooks.py`.
+Each point belongs to a `Course`, such as a plain run or a retry. `sites.py` locates the points in the simulation, and
+`hooks.py` in a real node.
 """
 
 from __future__ import annotations
@@ -14,18 +14,18 @@ from quorate.executor import Guarantee
 
 
 class Course(enum.Enum):
-    """What befalls the task before the blow."""
+    """What happens to the task before the fault."""
 
     PLAIN = "plain"  # its run succeeds and returns nothing
     RESULT = "result"  # its run succeeds and returns a value
     RETRY = "retry"  # its first attempt fails before its effect
     RECOVERY = "recovery"  # the node of its first run is killed just after the effect
-    DEAD = "dead"  # its first attempt fails before its effect, and the policy of retries wants no other
-    DOUBT = "doubt"  # as RECOVERY, and its check can never tell
+    DEAD = "dead"  # its first attempt fails before its effect, and it may not be retried
+    DOUBT = "doubt"  # like RECOVERY, but its check always answers unknown
 
 
 class Who(enum.Enum):
-    """Who is in the middle of something at the point."""
+    """The process that is active at a point."""
 
     TAKER = "the node that takes the submit"
     NODE = "the node that has the task"
@@ -40,12 +40,14 @@ CHECKED: Final = (Guarantee.EXACTLY_ONCE,)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Point:
-    """`words`: what has happened, and what has not. `decided_in`: the file that says what follows.
-    `guarantees`: whose tasks come here, and `why_not`, if not all do."""
+    """A crash point. `decided_in` is the source file that decides what happens after a crash there.
+
+    `guarantees` are those whose tasks reach the point, and `why_not` explains why the others do not.
+    """
 
     name: str
     decided_in: str
-    words: str
+    description: str
     course: Course
     who: Who
     guarantees: tuple[Guarantee, ...] = EVERY
@@ -69,19 +71,31 @@ NEVER_RETRIED: Final = "at-most-once tasks are never retried"
 NEVER_CHECKED: Final = "only exactly-once tasks are checked"
 
 
-def _point(name: str, file: str, words: str, course: Course, who: Who = Who.NODE) -> Point:
-    return Point(name=name, decided_in=file, words=words, course=course, who=who)
+def _point(name: str, file: str, description: str, course: Course, who: Who = Who.NODE) -> Point:
+    return Point(name=name, decided_in=file, description=description, course=course, who=who)
 
 
-def _retried(name: str, file: str, words: str, who: Who = Who.NODE) -> Point:
+def _retried(name: str, file: str, description: str, who: Who = Who.NODE) -> Point:
     return Point(
-        name=name, decided_in=file, words=words, course=Course.RETRY, who=who, guarantees=RETRIED, why_not=NEVER_RETRIED
+        name=name,
+        decided_in=file,
+        description=description,
+        course=Course.RETRY,
+        who=who,
+        guarantees=RETRIED,
+        why_not=NEVER_RETRIED,
     )
 
 
-def _checked(name: str, file: str, words: str, course: Course, who: Who = Who.NODE) -> Point:
+def _checked(name: str, file: str, description: str, course: Course, who: Who = Who.NODE) -> Point:
     return Point(
-        name=name, decided_in=file, words=words, course=course, who=who, guarantees=CHECKED, why_not=NEVER_CHECKED
+        name=name,
+        decided_in=file,
+        description=description,
+        course=course,
+        who=who,
+        guarantees=CHECKED,
+        why_not=NEVER_CHECKED,
     )
 
 

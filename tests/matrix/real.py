@@ -1,7 +1,7 @@
-"""One cell with real processes: a task is led to its point, struck there, and followed until its key has ended.
+"""Runs one cell of the failure matrix with real processes.
 
-What the cluster says of the key is one testimony, the witness's count the other. The count is taken again when the cluster is closed: an
-effect that came late belongs to its cell.
+A task is held at its crash point, the fault is injected, and the task is followed until it ends. The ledger gives the
+outcome, and the independent witness process gives the number of effects.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from tests.matrix.desk import Held
 from tests.matrix.launcher import LEASE_S
 from tests.matrix.points import Course, Who
 
-REACHED_S = 40.0  # nodes that were killed before must have left their groups first
+REACHED_S = 40.0  # allows for the takeover from nodes that an earlier cell killed
 ENDED_S = 60.0
-PAUSED_S = (LEASE_S + 3.0, 25.0)  # at least, so that the leader has closed its session; at most, if nobody takes over
+PAUSED_S = (LEASE_S + 3.0, 25.0)  # (minimum, so that the session is closed; maximum, if no node takes over)
 TRIES_MAX = 10
-FIRST_STOP = "after-effect"  # where the first node is lost in a course that begins so
+FIRST_STOP = "after-effect"  # where the first node is killed in the RECOVERY and DOUBT courses
 WORKER_ENDS_S = LEASE_S + 2.0
 SUBMIT_S = 40.0
 ANY_KEY = 0
@@ -37,16 +37,16 @@ OPEN = (TaskState.WAITING, TaskState.RUNNING, TaskState.UNKNOWN)
 
 
 class NotReached(Exception):
-    """The task never came to the point: the cell says nothing."""
+    """The task never reached the crash point, so the cell has no result."""
 
 
-class Lives(Exception):
-    """A worker still ran a claimed task when the lease of its silent node was over."""
+class WorkerOutlivedLease(Exception):
+    """A worker was still running a claimed task after its paused node's lease had expired."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Struck:
-    """`settled_s`: from the blow until the key had ended, or was in doubt."""
+class CellResult:
+    """The result of a cell. `settled_s` is the time from the fault until the task ended or was in doubt."""
 
     key: int
     ending: Ending
@@ -55,7 +55,7 @@ class Struck:
 
 @dataclass(slots=True, kw_only=True)
 class _Submit:
-    """A submit on a thread of its own, as the node that takes it may be the one that is struck."""
+    """A submit in its own thread, because the fault may hit the node that handles it."""
 
     client: Client
     task: NewTask
@@ -68,7 +68,7 @@ class _Submit:
         self._thread.start()
 
     def join(self) -> int:
-        """Its key. Raises NotReached."""
+        """Wait for the submit and return its key. Raises `NotReached`."""
         assert self._thread is not None
         self._thread.join(SUBMIT_S)
         if self._thread.is_alive() or self.error:
@@ -85,7 +85,7 @@ class _Submit:
 
 
 def has_ended(client: Client, key: int) -> bool:
-    """As the nodes that this client knows say; False when they do not answer, and without a key."""
+    """Return whether the task has ended or is in doubt. False without a key or an answer."""
     if not key:
         return False
     try:
@@ -95,26 +95,26 @@ def has_ended(client: Client, key: int) -> bool:
         return False
 
 
-class Striker:
+class CellRunner:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def play(self, cell: Cell) -> Struck:
-        """Leaves the cluster whole. Raises NotReached, Lives."""
+    def play(self, cell: Cell) -> CellResult:
+        """Run one cell, and restart killed nodes afterwards. Raises `NotReached` or `WorkerOutlivedLease`."""
         self._cluster.start_missing()
         try:
             with self.at_the_point(cell) as (held, submit):
                 began_s = time.monotonic()
-                ended_s = self._strike(cell, held, submit)
+                ended_s = self._inject(cell, held, submit)
                 key = submit.join()
                 end = self._await_end(key)
                 settled_s = (ended_s or time.monotonic()) - began_s
         finally:
             self._cluster.start_missing()
         effects = self._cluster.effects(key)
-        return Struck(key=key, ending=Ending(end=end, effects=effects), settled_s=settled_s)
+        return CellResult(key=key, ending=Ending(end=end, effects=effects), settled_s=settled_s)
 
-    # -- to the point
+    # -- reaching the point
 
     @contextmanager
     def at_the_point(self, cell: Cell) -> Iterator[tuple[Held, _Submit]]:
@@ -124,14 +124,14 @@ class Striker:
             leader = cluster.leader() if is_leader_killed else ""
             with cluster.client_of([name for name in NAMES if name != leader]) as client:
                 submit = self._submit(cell, client)
-                held = cluster.desk.await_held(REACHED_S)
+                held = cluster.breakpoints.await_held(REACHED_S)
                 try:
                     if held is not None and not (is_leader_killed and held.report.node == cluster.leader()):
                         yield held, submit
                         return
                 finally:
                     if held is not None:
-                        held.let_go()
+                        held.release()
                     cluster.stop_nowhere()
                 submit.join()
                 cluster.start_missing()
@@ -145,11 +145,11 @@ class Striker:
         if point.course in (Course.RECOVERY, Course.DOUBT):
             cluster.stop_at(FIRST_STOP, key, NAMES)
             submit.start()
-            first = cluster.desk.await_held(REACHED_S)
+            first = cluster.breakpoints.await_held(REACHED_S)
             if first is None:
                 raise NotReached(f"{cell.name}: the first run did not come to its effect")
             cluster.kill([first.report.node])
-            first.let_go()
+            first.release()
             cluster.start(first.report.node)
             cluster.stop_at(point.name, key, NAMES)
         else:
@@ -162,7 +162,7 @@ class Striker:
         handler = cell.guarantee.value.replace("-", "_")
         order = {
             "witness": self._cluster.witness.address,
-            "desk": self._cluster.desk.address,
+            "breakpoints": self._cluster.breakpoints.address,
             "fails": 1 if course in (Course.RETRY, Course.DEAD) else 0,
             "returns": course is Course.RESULT,
             "is_blind": course is Course.DOUBT,
@@ -171,10 +171,10 @@ class Striker:
             handler += "_tried_once"
         return NewTask(handler=handler, arguments=encode_arguments((order,), {}), key=key)
 
-    # -- the blow
+    # -- the fault
 
-    def _strike(self, cell: Cell, held: Held, submit: _Submit) -> float | None:
-        """-> when the key had ended, if that was seen already."""
+    def _inject(self, cell: Cell, held: Held, submit: _Submit) -> float | None:
+        """Inject the cell's fault. Return the time at which the task ended, if that was already observed."""
         cluster, node = self._cluster, held.report.node
         match cell.fault:
             case Fault.WORKER_KILLED:
@@ -187,27 +187,29 @@ class Striker:
                 cluster.kill([cluster.leader()])
             case Fault.BROKER_KILLED:
                 cluster.broker.kill()
-                held.let_go()
+                held.release()
                 cluster.broker.restart()
             case Fault.ALL_KILLED:
                 cluster.kill(NAMES)
                 for name in NAMES:
                     cluster.start(name)
-        held.let_go()
+        held.release()
         return None
 
     def _pause(self, cell: Cell, held: Held, submit: _Submit) -> float | None:
-        """The node is silent for longer than its lease, and for as long as the others need. Its workers are not stopped: one that has
-        not had its effect must end itself, one that was about to goes on."""
+        """Pause the node beyond its lease, until the other nodes have finished the task.
+
+        Its workers keep running. One that has not started its effect must exit; one that has started it continues.
+        """
         cluster, node = self._cluster, held.report.node
         cluster.send_signal(node, signal.SIGSTOP)
         began_s, ended_s = time.monotonic(), None
         is_claimed = cell.guarantee is not Guarantee.AT_LEAST_ONCE  # a run without a claim does not depend on the lease
         try:
             if cell.point.who is Who.WORKER and cell.point.name != "begun":
-                held.let_go()
+                held.release()
             elif cell.point.name == "begun" and is_claimed and not held.await_gone(WORKER_ENDS_S):
-                raise Lives(f"{cell.name}: a worker outlived the lease of its node")
+                raise WorkerOutlivedLease(f"{cell.name}: a worker outlived the lease of its node")
             with cluster.client_of([name for name in NAMES if name != node]) as client:
                 least_s, most_s = PAUSED_S
                 while (paused_s := time.monotonic() - began_s) < most_s:
@@ -218,7 +220,7 @@ class Striker:
                     time.sleep(0.1)
         finally:
             cluster.send_signal(node, signal.SIGCONT)
-        held.let_go()
+        held.release()
         return ended_s
 
     # -- the end

@@ -1,4 +1,4 @@
-"""What the cells came to, as a file: written by `make matrix`, read by the table and by the test that judges it."""
+"""Reads and writes results.json, the recorded outcomes of the failure matrix that `make matrix` produces."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from tests.matrix.cells import Cell, End, Ending, cells, why_senseless
+from tests.matrix.cells import Cell, End, Ending, cells, why_inapplicable
 from tests.matrix.simulated import play
 
 FILE: Final = Path(__file__).with_name("results.json")
@@ -34,7 +34,7 @@ Results = Mapping[str, Result]  # by the cell's name
 
 
 class Broken(Exception):
-    """A simulated cell that broke a law, or never came to its point."""
+    """A simulated cell violated an invariant or never reached its point."""
 
 
 def simulate(cell: Cell, seeds: Iterable[int] = SEEDS) -> Result:
@@ -53,22 +53,22 @@ def with_real(result: Result, ending: Ending, settled_s: float) -> Result:
     return replace(result, real=ending, real_s=settled_s)
 
 
-def sensible() -> list[Cell]:
-    return [cell for cell in cells() if why_senseless(cell) is None]
+def applicable() -> list[Cell]:
+    return [cell for cell in cells() if why_inapplicable(cell) is None]
 
 
 def read(file: Path = FILE) -> dict[str, Result]:
-    """Empty without a file."""
+    """Return the recorded results, or none if the file is missing."""
     if not file.exists():
         return {}
     return {name: _result(fields) for name, fields in json.loads(file.read_text(encoding="utf-8")).items()}
 
 
 def write(results: Results, file: Path = FILE) -> None:
-    """In the order of the cells; what is no cell any more is left out."""
+    """Write the results in cell order, dropping cells that no longer exist."""
     lines = [
         f"{json.dumps(cell.name)}: {json.dumps(_fields(results[cell.name]))}"
-        for cell in sensible()
+        for cell in applicable()
         if cell.name in results
     ]
     file.write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The results as tables in docs/develop/failure-matrix.md, between two marks; what stands around them is written by hand."""
+"""Renders the results of the failure matrix as tables, between two markers in docs/develop/failure-matrix.md."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.executor import Guarantee
-from tests.matrix.cells import Cell, End, Ending, Fault, why_senseless
+from tests.matrix.cells import Cell, End, Ending, Fault, why_inapplicable
 from tests.matrix.points import POINTS, Point
 from tests.matrix.results import Result, Results
 
@@ -29,7 +29,7 @@ def write_page(results: Results, page: Path = PAGE) -> None:
 
 
 def matrix_of(page: Path = PAGE) -> str:
-    """What stands between the marks."""
+    """Return the text between the markers."""
     return page.read_text(encoding="utf-8").partition(BEGIN)[2].partition(END)[0]
 
 
@@ -61,25 +61,25 @@ def _why_not(point: Point) -> str:
 def _row(point: Point, guarantee: Guarantee, results: Results) -> str:
     texts = [_cell(Cell(point=point, guarantee=guarantee, fault=fault), results) for fault in Fault]
     decided_in = f"[{Path(point.decided_in).name}](../../{point.decided_in})"
-    return f"| {point.name} | {point.words} | {' | '.join(texts)} | {decided_in} |"
+    return f"| {point.name} | {point.description} | {' | '.join(texts)} | {decided_in} |"
 
 
 def _cell(cell: Cell, results: Results) -> str:
-    if why_senseless(cell) is not None:
+    if why_inapplicable(cell) is not None:
         return NO_WORKER
-    return say(results[cell.name])
+    return format_result(results[cell.name])
 
 
-def say(result: Result) -> str:
-    simulated = f"{say_endings(result.simulated)}, {result.simulated_s:.0f} s"
+def format_result(result: Result) -> str:
+    simulated = f"{format_endings(result.simulated)}, {result.simulated_s:.0f} s"
     if result.real is None:
         return simulated
-    real = f"**{say_endings([result.real])}, {result.real_s:.0f} s**"
+    real = f"**{format_endings([result.real])}, {result.real_s:.0f} s**"
     return f"{simulated} {real}"
 
 
-def say_endings(endings: Iterable[Ending]) -> str:
-    """ "1 done", "1–2 done", "0 dead, 1 done"."""
+def format_endings(endings: Iterable[Ending]) -> str:
+    """Format outcomes as, for example, "1 done", "1–2 done" or "1 done, 0 dead"."""
     effects: dict[End, list[int]] = {}
     for each in endings:
         effects.setdefault(each.end, []).append(each.effects)

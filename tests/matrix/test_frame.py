@@ -1,4 +1,4 @@
-"""The frame of the matrix: every point has its place in both worlds, and the table is no friendlier than the results."""
+"""Tests of the failure matrix's own machinery: its points, hooks, recorded results, tables and breakpoints."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import pytest
 
 from quorate.executor import Guarantee
 from tests.matrix import results
-from tests.matrix.cells import Cell, End, Ending, Fault, cells, why_not_allowed, why_senseless
+from tests.matrix.cells import Cell, End, Ending, Fault, cells, why_inapplicable, why_not_allowed
 from tests.matrix.chosen import AT, FEW, few, many
-from tests.matrix.desk import NODE, Desk, report
+from tests.matrix.desk import NODE, BreakpointServer, report
 from tests.matrix.hooks import HOOKS, READ, REPORTED, find
 from tests.matrix.points import BY_NAME, POINTS
 from tests.matrix.results import Result
 from tests.matrix.sites import SITES
-from tests.matrix.table import matrix_of, render, say
+from tests.matrix.table import format_result, matrix_of, render
 
 ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.unit
@@ -32,12 +32,12 @@ def test_the_function_that_a_real_node_is_stopped_at_exists(target: str) -> None
     assert callable(vars(owner)[name])
 
 
-def test_a_function_that_is_no_more_is_noticed() -> None:
+def test_a_missing_function_is_noticed() -> None:
     with pytest.raises(AttributeError, match="no_more"):
         find("quorate.cluster.node.flow.flow_thread:FlowThread.no_more")
 
 
-def test_every_point_has_its_place_in_the_simulation_and_in_real_processes() -> None:
+def test_every_point_has_a_simulated_site_and_a_real_breakpoint() -> None:
     names = [point.name for point in POINTS]
     assert len(set(names)) == len(names) == len(BY_NAME)
     assert SITES.keys() == set(names)
@@ -45,9 +45,9 @@ def test_every_point_has_its_place_in_the_simulation_and_in_real_processes() -> 
     assert HOOKS.keys().isdisjoint(REPORTED)
 
 
-def test_what_is_left_out_has_a_reason() -> None:
+def test_every_omitted_cell_has_a_reason() -> None:
     for cell in cells():
-        why = why_senseless(cell)
+        why = why_inapplicable(cell)
         assert why is None or len(why) > 10, cell.name
 
 
@@ -73,23 +73,25 @@ def test_the_cells_chosen_for_real_processes_make_sense() -> None:
         (Guarantee.AT_MOST_ONCE, Ending(end=End.ABANDONED, effects=2), False),
     ],
 )
-def test_an_ending_is_judged_by_the_guarantee(guarantee: Guarantee, ending: Ending, is_allowed: bool) -> None:
+def test_the_guarantee_decides_which_outcomes_are_allowed(
+    guarantee: Guarantee, ending: Ending, is_allowed: bool
+) -> None:
     cell = Cell(point=BY_NAME["after-effect"], guarantee=guarantee, fault=Fault.NODE_KILLED)
     assert (why_not_allowed(cell, ending) is None) is is_allowed
 
 
-def test_a_result_is_said_in_few_words() -> None:
+def test_results_are_formatted_briefly() -> None:
     both = frozenset({DONE_ONCE, Ending(end=End.DONE, effects=2), Ending(end=End.DEAD, effects=0)})
-    assert say(Result(simulated=both, simulated_s=19.7)) == "1–2 done, 0 dead, 20 s"
+    assert format_result(Result(simulated=both, simulated_s=19.7)) == "1–2 done, 0 dead, 20 s"
     once = Result(simulated=frozenset({DONE_ONCE}), simulated_s=0.2, real=DONE_ONCE, real_s=6.7)
-    assert say(once) == "1 done, 0 s **1 done, 7 s**"
+    assert format_result(once) == "1 done, 0 s **1 done, 7 s**"
 
 
 def test_results_are_read_as_they_were_written(tmp_path: Path) -> None:
     file = tmp_path / "results.json"
     named = {
         cell.name: Result(simulated=frozenset({DONE_ONCE}), simulated_s=1.5, real=DONE_ONCE, real_s=7.0)
-        for cell in results.sensible()[::2]
+        for cell in results.applicable()[::2]
     }
     results.write(named, file)
     assert results.read(file) == named
@@ -97,14 +99,14 @@ def test_results_are_read_as_they_were_written(tmp_path: Path) -> None:
 
 def test_the_committed_results_are_complete_and_promise_no_more_than_the_guarantees() -> None:
     found = results.read()
-    sensible = results.sensible()
-    assert found.keys() == {cell.name for cell in sensible}
-    for cell in sensible:
+    applicable = results.applicable()
+    assert found.keys() == {cell.name for cell in applicable}
+    for cell in applicable:
         result = found[cell.name]
         endings = [*result.simulated, *([] if result.real is None else [result.real])]
         assert result.simulated, cell.name
         assert [why for each in endings if (why := why_not_allowed(cell, each))] == [], cell.name
-    real = [cell.name for cell in sensible if found[cell.name].real is not None]
+    real = [cell.name for cell in applicable if found[cell.name].real is not None]
     assert len(real) >= REAL_CELLS_MIN
     assert {cell.name for cell in many()} <= set(real)
 
@@ -118,33 +120,33 @@ def test_each_point_names_a_file_that_decides() -> None:
 
 
 @pytest.fixture
-def desk(monkeypatch: pytest.MonkeyPatch) -> Iterator[Desk]:
+def breakpoints(monkeypatch: pytest.MonkeyPatch) -> Iterator[BreakpointServer]:
     monkeypatch.setenv(NODE, "node1")
-    with Desk() as desk:
-        yield desk
+    with BreakpointServer() as breakpoints:
+        yield breakpoints
 
 
-def test_the_desk_holds_the_first_who_comes_to_the_point_and_nobody_else(desk: Desk) -> None:
-    # Given a desk that waits for somebody at a point
-    desk.hold("begun", frozenset({"node1"}))
+def test_a_breakpoint_holds_only_the_first_process(breakpoints: BreakpointServer) -> None:
+    # Given a breakpoint
+    breakpoints.hold("begun", frozenset({"node1"}))
 
-    # When others come to other points, and two to this one
-    report(desk.address, "in-effect", 7)
-    first = threading.Thread(target=report, args=(desk.address, "begun", 7))
+    # When one process reaches another point, and two reach this one
+    report(breakpoints.address, "in-effect", 7)
+    first = threading.Thread(target=report, args=(breakpoints.address, "begun", 7))
     first.start()
-    held = desk.await_held(10.0)
+    held = breakpoints.await_held(10.0)
     assert held is not None
-    report(desk.address, "begun", 8)
+    report(breakpoints.address, "begun", 8)
 
-    # Then only the first of this point waits, until it is let go
+    # Then only the first at this point is held, until it is released
     assert (held.report.point, held.report.key, held.report.node) == ("begun", 7, "node1")
     assert first.is_alive()
-    held.let_go()
+    held.release()
     first.join(10.0)
     assert not first.is_alive()
 
 
-def test_the_desk_holds_nobody_of_another_node(desk: Desk) -> None:
-    desk.hold("begun", frozenset({"node2"}))
-    report(desk.address, "begun", 7)
-    assert desk.await_held(0.0) is None
+def test_a_breakpoint_ignores_other_nodes(breakpoints: BreakpointServer) -> None:
+    breakpoints.hold("begun", frozenset({"node2"}))
+    report(breakpoints.address, "begun", 7)
+    assert breakpoints.await_held(0.0) is None

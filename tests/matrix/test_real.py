@@ -1,6 +1,6 @@
-"""The cells with most at stake, with real processes: a node, its worker, the leader, the broker, all nodes are struck in mid task.
+"""The riskiest cells of the failure matrix, with real processes. `make matrix` runs many more.
 
-One cluster serves them all, and is whole again after each. `make matrix` plays many more.
+All cells share one cluster, whose killed nodes are restarted after each.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from tests.matrix.cells import Cell, Ending, Fault, why_not_allowed
 from tests.matrix.chosen import few
 from tests.matrix.cluster import NAMES, Cluster
 from tests.matrix.points import BY_NAME
-from tests.matrix.real import Striker, has_ended
+from tests.matrix.real import CellRunner, has_ended
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(150)]
 
@@ -36,17 +36,17 @@ def played() -> Played:
 
 
 @pytest.mark.parametrize("cell", few(), ids=lambda cell: cell.name)
-def test_a_blow_in_mid_task_breaks_no_guarantee(cell: Cell, cluster: Cluster, played: Played) -> None:
-    struck = Striker(cluster).play(cell)
-    played[struck.key] = cell, struck.ending
-    assert why_not_allowed(cell, struck.ending) is None
+def test_a_fault_in_mid_task_violates_no_guarantee(cell: Cell, cluster: Cluster, played: Played) -> None:
+    result = CellRunner(cluster).play(cell)
+    played[result.key] = cell, result.ending
+    assert why_not_allowed(cell, result.ending) is None
 
 
-def test_a_handler_that_waits_while_its_whole_machine_stands_still_is_ended_when_it_wakes(cluster: Cluster) -> None:
+def test_a_handler_on_a_frozen_machine_is_stopped_when_it_wakes(cluster: Cluster) -> None:
     # Given a handler that waits for an answer before its effect
     cell = Cell(point=BY_NAME["begun"], guarantee=Guarantee.EXACTLY_ONCE, fault=Fault.NODE_PAUSED)
-    with Striker(cluster).at_the_point(cell) as (held, submit):
-        # When its node and its worker both stand still, until another node has done its task
+    with CellRunner(cluster).at_the_point(cell) as (held, submit):
+        # When its node and its worker are both frozen until another node has run the task
         node = held.report.node
         machine = cluster.process_ids(node)
         for pid in machine:
@@ -56,16 +56,16 @@ def test_a_handler_that_waits_while_its_whole_machine_stands_still_is_ended_when
                 cluster.wait_until(lambda: has_ended(others, submit.key), 40.0, "the task done elsewhere")
         finally:
             for pid in machine:
-                with contextlib.suppress(ProcessLookupError):  # the node, awake first, has ended its workers
+                with contextlib.suppress(ProcessLookupError):  # the node woke first and has killed its workers
                     os.kill(pid, signal.SIGCONT)
 
-        # Then it does not get to its effect any more
+        # Then the worker exits before its effect
         assert held.await_gone(5.0)
     assert cluster.effects(submit.join()) == 1
 
 
 def test_no_effect_came_late(cluster: Cluster, played: Played) -> None:
-    """What a node that was paused, or a worker that outlived its node, did after its cell was over."""
+    """No paused node or orphaned worker had an effect after its cell ended."""
     later = {key: cluster.effects(key) for key in played}
     assert {
         key: (cell.name, later[key]) for key, (cell, before) in played.items() if later[key] != before.effects

@@ -1,6 +1,6 @@
-"""Every cell of the matrix in the simulated cluster: it comes to its point, and what it comes to is allowed.
+"""Every cell of the failure matrix reaches its point in the simulation and has an allowed outcome.
 
-A cell is played again by `play(cell, seed, trace=print)`.
+Repeat a cell with `play(cell, seed, trace=print)`.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ import pytest
 
 from quorate.executor import Guarantee
 from tests.claims.mutants import MUTANTS
-from tests.matrix.cells import Cell, Fault, cells, why_not_allowed, why_senseless
+from tests.matrix.cells import Cell, Fault, cells, why_inapplicable, why_not_allowed
 from tests.matrix.points import BY_NAME
-from tests.matrix.results import sensible
+from tests.matrix.results import applicable
 from tests.matrix.simulated import play
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
@@ -22,7 +22,7 @@ SEEDS = range(4)
 @pytest.mark.parametrize("fault", Fault, ids=lambda fault: fault.value)
 @pytest.mark.parametrize("guarantee", Guarantee, ids=lambda guarantee: guarantee.value)
 def test_every_cell_comes_to_its_point_and_keeps_its_guarantee(guarantee: Guarantee, fault: Fault) -> None:
-    found = [cell for cell in sensible() if cell.guarantee is guarantee and cell.fault is fault]
+    found = [cell for cell in applicable() if cell.guarantee is guarantee and cell.fault is fault]
     assert found
     for cell in found:
         played = [play(cell, seed) for seed in SEEDS]
@@ -32,10 +32,10 @@ def test_every_cell_comes_to_its_point_and_keeps_its_guarantee(guarantee: Guaran
         assert [(cell.name, why) for each in endings if (why := why_not_allowed(cell, each))] == []
 
 
-def test_no_cell_is_said_to_make_no_sense_though_its_point_is_reached() -> None:
+def test_omitted_cells_are_really_unreachable() -> None:
     left_out = [cell for cell in cells() if cell.guarantee not in cell.point.guarantees]
     assert left_out
-    assert all(why_senseless(cell) for cell in left_out)
+    assert all(why_inapplicable(cell) for cell in left_out)
     reached = [cell.name for cell in left_out for seed in SEEDS if play(cell, seed).ending is not None]
     assert reached == []
 
@@ -51,9 +51,7 @@ def test_no_cell_is_said_to_make_no_sense_though_its_point_is_reached() -> None:
         ("retry-ends-with-the-first", "before-retry", Guarantee.AT_LEAST_ONCE, Fault.BROKER_KILLED),
     ],
 )
-def test_a_cell_breaks_when_the_rule_that_it_tries_is_switched_off(
-    mutant: str, point: str, guarantee: Guarantee, fault: Fault
-) -> None:
+def test_a_cell_detects_the_mutant_of_its_rule(mutant: str, point: str, guarantee: Guarantee, fault: Fault) -> None:
     cell = Cell(point=BY_NAME[point], guarantee=guarantee, fault=fault)
     with MUTANTS[mutant]():
         played = [play(cell, seed) for seed in range(12)]

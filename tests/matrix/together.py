@@ -1,4 +1,4 @@
-"""Some cells one after the other in one cluster with real processes, which ends with them."""
+"""Runs several cells of the failure matrix, one after another, in one real cluster."""
 
 from __future__ import annotations
 
@@ -8,34 +8,34 @@ from tempfile import TemporaryDirectory
 
 from tests.matrix.cells import Cell, Ending
 from tests.matrix.cluster import Cluster, NotReady
-from tests.matrix.real import Lives, NotReached, Striker
+from tests.matrix.real import CellRunner, NotReached, WorkerOutlivedLease
 
-Played = tuple[Ending, float] | str  # how it ended and after how long, or why it says nothing
+Played = tuple[Ending, float] | str  # (outcome, seconds until it), or why there is no result
 
 
 def play_in_one_cluster(cells: Sequence[Cell]) -> list[Played]:
-    """Effects are counted once more when all cells are over: one that came late belongs to its cell."""
+    """Run the cells. Effects are counted again at the end, so that late ones are attributed to their cell."""
     played: list[Played] = ["its cluster did not come up"] * len(cells)
     keys: dict[int, int] = {}
     with TemporaryDirectory(prefix="matrix") as folder, Cluster(Path(folder)) as cluster:
-        striker = Striker(cluster)
-        for place, cell in enumerate(cells):
+        runner = CellRunner(cluster)
+        for index, cell in enumerate(cells):
             try:
-                struck = striker.play(cell)
-            except (Lives, NotReached, NotReady) as error:
-                played[place] = str(error)
+                result = runner.play(cell)
+            except (WorkerOutlivedLease, NotReached, NotReady) as error:
+                played[index] = str(error)
             else:
-                keys[place] = struck.key
-                played[place] = (struck.ending, struck.settled_s)
-            print(f"  {cell.name}: {_said(played[place])}", flush=True)
-        for place, key in keys.items():
-            before = played[place]
+                keys[index] = result.key
+                played[index] = (result.ending, result.settled_s)
+            print(f"  {cell.name}: {_describe(played[index])}", flush=True)
+        for index, key in keys.items():
+            before = played[index]
             assert isinstance(before, tuple)
-            played[place] = (Ending(end=before[0].end, effects=cluster.effects(key)), before[1])
+            played[index] = (Ending(end=before[0].end, effects=cluster.effects(key)), before[1])
     return played
 
 
-def _said(played: Played) -> str:
+def _describe(played: Played) -> str:
     if isinstance(played, str):
         return played
     ending, settled_s = played
