@@ -1,7 +1,7 @@
-"""Drives a `LedgerMachine` alone, in the words of `operations.py`: each call is an entry of its own, answered at once.
+"""Runs a `LedgerMachine` without Raft, for tests. Each operation becomes one entry and is answered immediately.
 
-Every entry also goes to a twin machine, so that each test that uses a driver is a test of determinism too; `reload` replaces the twin by
-one that loaded a snapshot.
+Every entry is also applied to a second machine, the twin, which checks determinism. `reload` restores the twin from a
+snapshot.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Driver:
         self.raw([Opcode.CLOSE_SESSION, session], self._anybody())
 
     def do(self, operation: Operation[Answer], session: int = 0) -> Answer:
-        """By the node of this session; a node that has restarted since brings it in its present life."""
+        """Apply an operation as the current process of the session's node, and return its answer."""
         return operation.read(self.raw(operation.command(session), self.sessions.get(session) or self._anybody()))
 
     def raw(self, command: list[Any], node: str) -> Any:

@@ -1,4 +1,4 @@
-"""The Kafka broker inside of librdkafka, reached by ctypes: it answers any error that a test wants, and loses records on request."""
+"""librdkafka's built-in mock broker, accessed through ctypes. It can return any error and delete records."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from types import TracebackType
 
 import confluent_kafka
 
-PRODUCE, FETCH, OFFSET_COMMIT, JOIN_GROUP = 0, 1, 8, 11  # requests, by their numbers in Kafka's protocol
+PRODUCE, FETCH, OFFSET_COMMIT, JOIN_GROUP = 0, 1, 8, 11  # Kafka API keys
 
 
 def _library() -> ctypes.CDLL:
@@ -21,7 +21,7 @@ def _library() -> ctypes.CDLL:
 
 
 class MockKafka:
-    """One broker. `address`: for clients."""
+    """One mock broker. Clients connect to `address`."""
 
     def __init__(self) -> None:
         self._library = _library()
@@ -51,7 +51,7 @@ class MockKafka:
         )
 
     def answer_after(self, delay_ms: int) -> None:
-        """Each answer is held back so long, so that further requests are under way meanwhile."""
+        """Delay every response, so that several requests are in flight together."""
         self._library.rd_kafka_mock_broker_set_rtt(self._cluster, ctypes.c_int32(1), delay_ms)
 
     def delete_below(self, topic: str, partition: int, offset: int) -> None:

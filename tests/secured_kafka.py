@@ -1,4 +1,4 @@
-"""A broker as companies have it: one listener for each way to log in, with certificates of an authority of its own."""
+"""A Kafka broker for security tests, with its own CA and one listener per authentication method."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LISTENERS = {"SCRAM": "SASL_SSL", "PLAIN": "SASL_SSL", "MUTUAL": "SSL", "OAUTH":
 
 
 def quoted(text: str) -> str:
-    """For a login module's line in server.properties."""
+    """Quote a value for a JAAS configuration line."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
@@ -41,7 +41,7 @@ def write_properties(file: Path, properties: dict[str, str]) -> None:
 
 
 class SecuredKafka:
-    """`plain`, `scram`, `mutual` and `token`: what a client of each listener needs, as properties. `admin`: may do all."""
+    """`plain`, `scram`, `mutual` and `token` return the client properties for each listener. `admin` is a superuser."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -82,7 +82,7 @@ class SecuredKafka:
 
     def start(self) -> None:
         self.admin = AdminClient({"bootstrap.servers": self.broker.start(), "log_level": 0})
-        for mechanism in (ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512):  # one a request
+        for mechanism in (ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512):  # only one mechanism per request
             wanted = [
                 UserScramCredentialUpsertion(user, ScramCredentialInfo(mechanism, 4096), password.encode())
                 for user, password in ((USER, PASSWORD), (GUEST, GUEST_PASSWORD))
@@ -132,7 +132,7 @@ class SecuredKafka:
 
 
 class TokenServer(BaseHTTPRequestHandler):
-    """Gives `USER` a token that is not signed, which a development broker believes."""
+    """An OAuth token endpoint that gives `USER` an unsigned token, which the test broker accepts."""
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["content-length"]))
@@ -158,7 +158,7 @@ class TokenServer(BaseHTTPRequestHandler):
 
 @contextmanager
 def token_endpoint() -> Iterator[str]:
-    """The URL of a `TokenServer`."""
+    """Run a `TokenServer` and yield its URL."""
     with ThreadingHTTPServer(("127.0.0.1", 0), TokenServer) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}/token"
@@ -166,7 +166,7 @@ def token_endpoint() -> Iterator[str]:
 
 
 def _pkcs8(key: Path, password: str = "") -> bytes:
-    """Java reads no other form."""
+    """Convert a key to PKCS #8, the only format that Java reads."""
     lock = BestAvailableEncryption(password.encode()) if password else NoEncryption()
     return load_pem_private_key(key.read_bytes(), None).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, lock)
 

@@ -1,4 +1,4 @@
-"""The command line that the simulations share: one seed with its trace, or many over several processes, and what came of them."""
+"""The command line that all simulations share: run one seed with a trace, or many in parallel with a summary."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from multiprocessing import get_context
 from typing import Protocol, TypeVar
 
-TELL_EVERY_S = 10.0
+PROGRESS_EVERY_S = 10.0
 
 
 class SeedResult(Protocol):
@@ -28,34 +28,34 @@ Result = TypeVar("Result", bound=SeedResult)
 def seed_options(module: str, description: str | None, mutants: Iterable[str]) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=f"python -m {module}", description=description)
     parser.add_argument("--seed", type=int, help="one seed")
-    parser.add_argument("--seeds", type=int, default=0, help="how many")
-    parser.add_argument("--start", type=int, default=0, help="the first of them")
+    parser.add_argument("--seeds", type=int, default=0, help="number of seeds")
+    parser.add_argument("--start", type=int, default=0, help="the first seed")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--trace", action="store_true", help="print what happens")
-    parser.add_argument("--mutant", choices=sorted(mutants), help="switch a repair or a rule off")
+    parser.add_argument("--mutant", choices=sorted(mutants), help="disable one fix or rule")
     parser.add_argument("--first", action="store_true", help="stop at the first failure")
     return parser
 
 
 def played(play: Callable[[int], Result], seeds: Sequence[int], jobs: int) -> Iterator[Result]:
-    """In the order of the seeds. Each process is fresh: a mutant stays in the one that ran it."""
+    """Run the seeds in new processes, so that mutants cannot affect this one. Yield the results in seed order."""
     with get_context("spawn").Pool(jobs) as pool:
         yield from pool.imap(play, seeds, chunksize=4)
 
 
-def tell_many(
+def report_results(
     results: Iterable[Result],
-    tell: Callable[[Result], None],
+    print_result: Callable[[Result], None],
     *,
     first: bool,
     work: Callable[[Result], int] | None = None,
     unit: str = "",
 ) -> int:
-    """Tells each failure and a summary; -> the exit code. `work`: how much a run did, in `unit`s."""
+    """Print each failure and a summary, and return the exit status. `work` measures a run in `unit`s."""
     failed: list[int] = []
     checks: Counter[str] = Counter()
     done, cpu_s, amount = 0, 0.0, 0
-    began_s = told_s = time.monotonic()
+    began_s = reported_s = time.monotonic()
     for result in results:
         done += 1
         cpu_s += result.cpu_s
@@ -63,14 +63,14 @@ def tell_many(
         checks += getattr(result, "checks", Counter())
         if not result.clean:
             failed.append(result.seed)
-            tell(result)
+            print_result(result)
             if first:
                 break
-        if time.monotonic() - told_s > TELL_EVERY_S:
-            told_s = time.monotonic()
-            print(f"{done} seeds, {len(failed)} failed, {told_s - began_s:.0f} s", flush=True)
+        if time.monotonic() - reported_s > PROGRESS_EVERY_S:
+            reported_s = time.monotonic()
+            print(f"{done} seeds, {len(failed)} failed, {reported_s - began_s:.0f} s", flush=True)
     took = f"{done} seeds in {time.monotonic() - began_s:.0f} s, {cpu_s / max(1, done):.2f} s of CPU each"
     print(f"{took}{f', {amount} {unit}' if work else ''}; {len(failed)} failed: {failed[:50]}")
     if checks:
-        print("checks: " + ", ".join(f"{law} {count}" for law, count in sorted(checks.items())))
+        print("checks: " + ", ".join(f"{invariant} {count}" for invariant, count in sorted(checks.items())))
     return 1 if failed else 0

@@ -10,7 +10,7 @@ from functools import partial
 
 from tests.claims.mutants import CANCELLATION_MUTANTS, MUTANTS
 from tests.claims.run import Result, play_seed
-from tests.seeds import played, seed_options, tell_many
+from tests.seeds import played, report_results, seed_options
 
 
 def main() -> int:
@@ -25,7 +25,7 @@ def main() -> int:
         return 0 if result.clean else 1
     seeds = range(options.start, options.start + options.seeds)
     results = played(play, seeds, options.jobs)
-    return tell_many(results, print_result, first=options.first, work=lambda result: result.actions, unit="acts")
+    return report_results(results, print_result, first=options.first, work=lambda result: result.actions, unit="acts")
 
 
 def print_result(result: Result) -> None:

@@ -7,7 +7,7 @@ from functools import partial
 
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.world import Result, play_seed
-from tests.seeds import played, seed_options, tell_many
+from tests.seeds import played, report_results, seed_options
 
 
 def main() -> int:
@@ -17,7 +17,7 @@ def main() -> int:
         report(result := play(options.seed, is_traced=options.trace))
         return 0 if result.clean else 1
     results = played(play, range(options.start, options.start + options.seeds), options.jobs)
-    return tell_many(results, report, first=options.first, work=lambda result: result.steps, unit="steps")
+    return report_results(results, report, first=options.first, work=lambda result: result.steps, unit="steps")
 
 
 def report(result: Result) -> None:

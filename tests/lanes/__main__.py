@@ -1,4 +1,7 @@
-"""`python -m tests.lanes --seeds 2000 --jobs 2`, `--seed 7 --trace`, `--mutant NAME --seeds 200 --first`."""
+"""Command line of the scheduler simulation, which runs the executor's scheduler under random workloads.
+
+Examples: `--seeds 2000 --jobs 2`, `--seed 7 --trace`, `--mutant NAME --seeds 200 --first`.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from functools import partial
 
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.run import Result, play_seed
-from tests.seeds import played, seed_options, tell_many
+from tests.seeds import played, report_results, seed_options
 
 
 def main() -> int:
@@ -15,17 +18,19 @@ def main() -> int:
     play = partial(play_seed, mutant=options.mutant)
     if options.seed is not None:
         result = play(options.seed, trace=print if options.trace else None)
-        tell(result)
+        print_result(result)
         return 0 if result.clean else 1
     seeds = range(options.start, options.start + options.seeds)
     results = played(play, seeds, options.jobs)
-    return tell_many(results, tell, first=options.first, work=lambda result: sum(result.ended.values()), unit="tasks")
+    return report_results(
+        results, print_result, first=options.first, work=lambda result: sum(result.ended.values()), unit="tasks"
+    )
 
 
-def tell(result: Result) -> None:
-    verdict = "clean" if result.clean else f"FAILED: {result.why}"
+def print_result(result: Result) -> None:
+    state = "clean" if result.clean else f"FAILED: {result.why}"
     ended = ", ".join(f"{count} {status}" for status, count in result.ended.items())
-    print(f"seed {result.seed} ({result.name}): {verdict} ({ended}; {result.cpu_s:.2f} s of CPU)", flush=True)
+    print(f"seed {result.seed} ({result.name}): {state} ({ended}; {result.cpu_s:.2f} s of CPU)", flush=True)
 
 
 if __name__ == "__main__":

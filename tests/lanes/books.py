@@ -1,6 +1,6 @@
-"""The judge's own books: what waits, what is in which runner, what has ended. L1 is that they add up.
+"""Tracks every task of the scheduler simulation as waiting, in a runner or ended, and checks invariant L1.
 
-They are kept from what the world and the scheduler say to each other, and from nothing that the scheduler keeps for itself.
+It uses only the events and instructions exchanged with the scheduler, not the scheduler's own state.
 """
 
 from __future__ import annotations
@@ -10,15 +10,15 @@ from collections import Counter
 from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Send, Start
 from quorate.executor.task import Form, Lane, Task
 from tests.lanes.runner import Run, SimulatedRunner
-from tests.lanes.world import Judges, World
+from tests.lanes.world import Observer, World
 
 
-class Broken(AssertionError):
-    """A law does not hold."""
+class Violation(AssertionError):
+    """An invariant was violated."""
 
 
-class Sent:
-    """A batch in the judge's own book."""
+class SentBatch:
+    """A batch that was sent to a runner."""
 
     def __init__(self, send: Send, *, lane: Lane, is_unknown: bool) -> None:
         self.numbers = dict(enumerate(send.tasks, send.first))
@@ -27,23 +27,23 @@ class Sent:
         self.is_unknown = is_unknown and not lane.is_long
 
 
-class Books(Judges):
-    """One for each world. `counts`: how often each law was looked at."""
+class TaskAccounting(Observer):
+    """The task states of one run. `counts` records how often each invariant was checked."""
 
     def __init__(self) -> None:
         self.waiting: dict[int, Task] = {}
-        self.in_flight: dict[int, list[Sent]] = {}
+        self.in_flight: dict[int, list[SentBatch]] = {}
         self.done: set[int] = set()
         self.killed: set[int] = set()
         self.ended_short_s: dict[tuple[str, str], float] = {}
-        self.ended_long: Counter[tuple[str, str]] = Counter()  # since the last that was short
+        self.ended_long: Counter[tuple[str, str]] = Counter()  # long runs since the last short one
         self.started_s: dict[int, float] = {}
         self.counts: Counter[str] = Counter()
 
-    def check(self, world: World, holds: bool, law: str, why: str) -> None:
-        self.counts[law] += 1
+    def check(self, world: World, holds: bool, invariant: str, why: str) -> None:
+        self.counts[invariant] += 1
         if not holds:
-            raise Broken(f"{law} is broken at {world.now:.3f} s: {why}")
+            raise Violation(f"{invariant} is broken at {world.now:.3f} s: {why}")
 
     def offered(self, world: World, tasks: list[Task]) -> None:
         for task in tasks:
@@ -80,12 +80,12 @@ class Books(Judges):
         lane = world.labels.lane(first.handler, first.kind)
         declared = world.handlers[first.handler].lane is not None
         is_unknown = not declared and world.labels.is_unknown(first.handler, first.kind)
-        sent = Sent(send, lane=lane, is_unknown=is_unknown)
+        sent = SentBatch(send, lane=lane, is_unknown=is_unknown)
         self.starts(world, send, sent)
         self.in_flight[send.runner].append(sent)
 
-    def starts(self, world: World, send: Send, sent: Sent) -> None:
-        """A batch is about to be put into the book."""
+    def starts(self, world: World, send: Send, sent: SentBatch) -> None:
+        """Hook for subclasses, called before a batch is recorded as in flight."""
 
     def looked(self, world: World, runner: SimulatedRunner, running: list[tuple[int, float]]) -> None:
         for number, since_s in running:
@@ -133,8 +133,8 @@ class Books(Judges):
                 return task
         return None
 
-    def all(self, world: World, form: Form) -> list[Sent]:
-        """Batches that occupy a place; those ahead do not."""
+    def all(self, world: World, form: Form) -> list[SentBatch]:
+        """Return the batches in flight in runners of this form."""
         return [
             sent
             for number, batches in self.in_flight.items()

@@ -1,19 +1,19 @@
-"""What must hold after every event, whatever the workload. Each judge keeps books of its own and trusts those of the scheduler little.
+"""The invariants of the scheduler simulation, checked after every event. W is a pool's slots and R its reserve.
 
-L1  every task ends once; it is in one place at a time; none waits for ever
-L2  no long task starts unless fewer than W - R run; re-badged ones count
-L3  no place idles while work that may start waits
-L4  short work waits behind long work only while fewer than R places are free of it, which spares repair within a second
-L5  no task is overtaken by one of its handler that is more than 3 T_age younger
-L6  long work always moves: it waits for the end of short work at most, never for the end of its flood
-L7  limits, pauses and declared bounds hold; nothing is sent behind work that is not brief
-L8  what is unknown takes one place in ten of the reserve at most
-L9  short of memory: no room, no spares
-L10 a time-out that is ignored ends in a kill 5 s later; a runner that says nothing is given up
-L11 processes, threads, queues and reasons stay in their bounds; spares and surplus runners are given back
-L12 a queue is in the lane of its label, and in the form once that has a runner; the counters are what they count
-L13 a run that does not end is known to be long within 5 s
-L14 nothing waits in a process behind a task that is stuck
+- L1: every task is in one state at a time, and ends exactly once.
+- L2: a long task starts only if fewer than W - R long ones are running, including those that overran.
+- L3: no slot is idle while a task that may start is waiting.
+- L4: if long tasks occupy the reserve while short ones wait, spare workers fix that within a second.
+- L5: no task is overtaken by one of the same handler that is more than three aging intervals younger.
+- L6: a flood of short tasks does not starve long ones.
+- L7: limits and pauses hold, and batches are queued in a runner only behind short tasks.
+- L8: tasks of unknown cost use at most a tenth of the slots beyond those open to long tasks.
+- L9: under memory pressure, the scheduler reports no capacity and has no spare workers.
+- L10: a task that ignores its timeout is killed 5 s later, and a runner that never gets ready is given up.
+- L11: processes, threads, queues and the decision log stay bounded, and surplus runners are stopped.
+- L12: each queue is in the lane and form of its label, and the scheduler's counters are correct.
+- L13: a handler whose runs do not end is labeled long within 5 s.
+- L14: no task waits in a process behind a stuck one.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.pools.sizing import IO_PROCESSES_MAX
 from quorate.executor.task import Form, Lane, Task
-from tests.lanes.books import Books, Broken, Sent
+from tests.lanes.books import SentBatch, TaskAccounting, Violation
 from tests.lanes.world import SILENT_S, World
 
-REPAIR_S = 1.0  # to look (50 ms), to start a process (120 ms), to staff after a back-off
-DISTURBED_S = 2.0  # after a death, a limit, a kept-back start
-OVERRAN_S = 1.5  # surely more than twice the first cut-off, and looked at
+REPAIR_S = 1.0  # time to notice (50 ms), start a process (120 ms) and wait out a backoff
+DISTURBED_S = 2.0  # grace period after a death, a new limit or a delayed start
+OVERRAN_S = 1.5  # more than twice the initial cutoff, plus time to notice
 LOOK_S = 0.06
 
 
-class Laws(Books):
-    """One for each world."""
+class Invariants(TaskAccounting):
+    """Checks all invariants for one run."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -48,7 +48,7 @@ class Laws(Books):
 
     # Before a batch starts.
 
-    def starts(self, world: World, send: Send, sent: Sent) -> None:
+    def starts(self, world: World, send: Send, sent: SentBatch) -> None:
         runner, first = world.runners[send.runner], send.tasks[0]
         pool = world.scheduler.pools[PLAIN, runner.form]
         before = self.in_flight[send.runner]
@@ -61,7 +61,7 @@ class Laws(Books):
             self.check(world, pool.reserve >= 1, "L2", "there is no reserve")
             self.long_waits_since_s.pop(runner.form, None)
         elif sent.is_unknown:
-            self._unknown(world, pool, runner.form)
+            self._check_unknown(world, pool, runner.form)
         if len(before) >= runner.slots:
             self.check(
                 world,
@@ -70,16 +70,16 @@ class Laws(Books):
                 f"runner {send.runner} is sent work behind work that is not brief",
             )
             self.check(world, len(before) < 2 * runner.slots, "L7", "more than one batch ahead")
-        self._limits(world, first, sent.lane, runner.form, len(send.tasks))
-        self._overtaken(world, send, pool, runner.form)
+        self._check_limits(world, first, sent.lane, runner.form, len(send.tasks))
+        self._check_aging(world, send, pool, runner.form)
 
-    def _unknown(self, world: World, pool: Pool, form: Form) -> None:
+    def _check_unknown(self, world: World, pool: Pool, form: Form) -> None:
         unknown = sum(sent.is_unknown and not sent.is_long for sent in self.all(world, form))
         outside = max(0, pool.long_slots - self.long(world, form))
         allowed = outside + max(1, pool.slots // 10)
         self.check(world, unknown < allowed, "L8", f"{unknown} unknown ones run in {form}, {allowed} may")
 
-    def _limits(self, world: World, task: Task, lane: Lane, form: Form, count: int) -> None:
+    def _check_limits(self, world: World, task: Task, lane: Lane, form: Form, count: int) -> None:
         limits = world.limits
         self.check(world, task.handler not in limits.paused_handlers, "L7", f"{task.handler} is paused")
         self.check(world, lane not in limits.paused_lanes, "L7", f"{lane} is paused")
@@ -91,7 +91,7 @@ class Laws(Books):
             used = self.used(world, task.handler) + (1 if form is Form.PROCESS else count)
             self.check(world, used <= bound, "L7", f"{used} of {task.handler} run, {bound} may")
 
-    def _overtaken(self, world: World, send: Send, pool: Pool, form: Form) -> None:
+    def _check_aging(self, world: World, send: Send, pool: Pool, form: Form) -> None:
         first = send.tasks[0]
         for queue in world.scheduler.backlog.queues():
             if (queue.handler, queue.kind, queue.form) == (first.handler, first.kind, form) and queue.queued:
@@ -106,7 +106,7 @@ class Laws(Books):
                 )
 
     def _queued_s(self, world: World, send: Send) -> float:
-        """Since when the oldest task of this batch waits."""
+        """Return when the oldest task of this batch was queued."""
         for runner in world.scheduler.pools[PLAIN, world.runners[send.runner].form].runners.values():
             if runner.number == send.runner:
                 batch = runner.find(send.first)
@@ -125,22 +125,22 @@ class Laws(Books):
                 load = sum(batch.left * batch.task_load for batch in short)
                 assert world.scheduler.backlog.loads.get(pool, 0) == load, "load"
         except AssertionError as error:
-            raise Broken(f"L12 is broken at {world.now:.3f} s: {error}") from error
+            raise Violation(f"L12 is broken at {world.now:.3f} s: {error}") from error
         queues = [queue for queue in world.scheduler.backlog.queues() if queue.queued]
         for pool in world.scheduler.pools.values():
-            self._bounds(world, pool)
+            self._check_bounds(world, pool)
             mine = [queue for queue in queues if queue.form is pool.form]
             if mine:
-                self._idles(world, pool, mine)
-        self._books(world, queues)
-        self._presses(world, queues)
-        self._moves(world, queues)
-        self._memory(world)
-        self._time_outs(world)
-        self._learns(world)
-        self._behind(world)
+                self._check_idle_slots(world, pool, mine)
+        self._check_queues(world, queues)
+        self._check_reserve(world, queues)
+        self._check_long_progress(world, queues)
+        self._check_memory(world)
+        self._check_timeouts(world)
+        self._check_labels(world)
+        self._check_stuck(world)
 
-    def _books(self, world: World, queues: list[HandlerQueue]) -> None:
+    def _check_queues(self, world: World, queues: list[HandlerQueue]) -> None:
         count = sum(queue.queued for queue in queues)
         self.check(world, count == len(self.waiting), "L1", f"{count} wait, the book has {len(self.waiting)}")
         for queue in queues:
@@ -153,19 +153,19 @@ class Laws(Books):
             self.check(world, where == (lane, form), "L12", f"{queue.handler} waits in {where}, not {lane, form}")
 
     def _eligible(self, world: World, queue: HandlerQueue) -> bool:
-        """May a task of it start, as far as limits go?"""
+        """Return whether limits and pauses allow a task of this queue to start."""
         limits = world.limits
         if queue.handler in limits.paused_handlers or queue.lane in limits.paused_lanes:
             return False
         if limits.lanes is not None and queue.lane in limits.lanes:
-            return False  # told apart from other limits by L7 only
+            return False  # lane limits are not modeled here
         bounds = [world.handlers[queue.handler].max_running, (limits.handlers or {}).get(queue.handler)]
         used = self.used(world, queue.handler)
         if any(bound is not None and used >= bound for bound in bounds):
             return False
         return queue.form is Form.PROCESS or queue.running < queue.limit
 
-    def _idles(self, world: World, pool: Pool, queues: list[HandlerQueue]) -> None:
+    def _check_idle_slots(self, world: World, pool: Pool, queues: list[HandlerQueue]) -> None:
         busy = sum(min(len(runner.batches), runner.slots) for runner in pool.runners.values())
         idle = [
             runner
@@ -195,8 +195,8 @@ class Laws(Books):
                 world, not may, "L3", f"runner {idle[0].number} idles while {queue.handler} waits in {queue.lane}"
             )
 
-    def _presses(self, world: World, queues: list[HandlerQueue]) -> None:
-        """L4: known short work waits, though long work holds places of the reserve."""
+    def _check_reserve(self, world: World, queues: list[HandlerQueue]) -> None:
+        """L4: short tasks must not wait for long while long tasks occupy the reserve."""
         pool = world.scheduler.pools[PLAIN, Form.PROCESS]
         waits = any(
             queue.form is Form.PROCESS
@@ -234,8 +234,8 @@ class Laws(Books):
             f"short work waits for {world.now - since_s:.2f} s, {truly_long} long ones run, {busy} processes are busy",
         )
 
-    def _learns(self, world: World) -> None:
-        """L13: runs that are over twice the cut-off are known to be long before they end. Fewer than `OVERRUNS` are exceptions."""
+    def _check_labels(self, world: World) -> None:
+        """L13: a handler is labeled long before its runs end, once at least `OVERRUNS` of them have overrun."""
         runs = [(one, since_s) for runner in world.runners.values() for one, since_s in runner.true_runs()]
         overran = self.ended_long + Counter(
             (run.task.handler, run.task.kind) for run, since_s in runs if world.now - since_s > OVERRAN_S
@@ -249,7 +249,7 @@ class Laws(Books):
             lane = world.labels.lane(*key)
             self.check(world, lane.is_long, "L13", f"{run} runs for 5 s, and its handler is {lane}")
 
-    def _behind(self, world: World) -> None:
+    def _check_stuck(self, world: World) -> None:
         """L14: nothing waits in a process behind a task that is stuck."""
         for runner in world.runners.values():
             if runner.form is Form.PROCESS and runner.inbox and runner.number not in self.killed:
@@ -259,7 +259,7 @@ class Laws(Books):
                         world, stuck_s < 0.15, "L14", f"{len(runner.inbox)} wait behind {run} for {stuck_s:.2f} s"
                     )
 
-    def _moves(self, world: World, queues: list[HandlerQueue]) -> None:
+    def _check_long_progress(self, world: World, queues: list[HandlerQueue]) -> None:
         for form in Form:
             waits = any(queue.form is form and queue.lane.is_long and self._eligible(world, queue) for queue in queues)
             if not waits or self.long(world, form) > 0 or world.now < world.disturbed_s + DISTURBED_S:
@@ -269,14 +269,14 @@ class Laws(Books):
             waited_s = world.now - since_s
             self.check(world, waited_s < 2.0, "L6", f"no long work of {form} moves for {waited_s:.1f} s")
 
-    def _memory(self, world: World) -> None:
+    def _check_memory(self, world: World) -> None:
         if world.scheduler_is_guarded:
             rooms = world.scheduler.rooms()
             self.check(world, not any(rooms.values()), "L9", f"short of memory, and there is room: {rooms}")
             spares = [pool.spares for pool in world.scheduler.pools.values()]
             self.check(world, not any(spares), "L9", f"short of memory, and there are spares: {spares}")
 
-    def _time_outs(self, world: World) -> None:
+    def _check_timeouts(self, world: World) -> None:
         for runner in world.runners.values():
             if runner.form.is_single and runner.is_ready and runner.number not in self.killed:
                 for run, since_s in runner.true_runs():
@@ -290,7 +290,7 @@ class Laws(Books):
                     world, silent_s < SILENT_S + 1.0, "L10", f"runner {runner.number} says nothing for {silent_s:.0f} s"
                 )
 
-    def _bounds(self, world: World, pool: Pool) -> None:
+    def _check_bounds(self, world: World, pool: Pool) -> None:
         alive = pool.alive()
         if pool.form is Form.PROCESS:
             most = pool.slots + pool.spares_max + 1
@@ -330,4 +330,4 @@ class Laws(Books):
 
     def stuck(self, world: World) -> None:
         some = [str(task) for task in list(world.open.values())[:3]]
-        raise Broken(f"L1 is broken: {len(world.open)} tasks wait for ever, among them {some}")
+        raise Violation(f"L1 is broken: {len(world.open)} tasks wait for ever, among them {some}")

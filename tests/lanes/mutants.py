@@ -1,4 +1,4 @@
-"""Rules switched off one by one: a judge that does not notice is no judge."""
+"""Mutants of the scheduler. Each is a context manager that disables one rule, which an invariant must detect."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Mutant = Callable[[], AbstractContextManager[None]]
 
 
 @contextmanager
-def instead(owner: type, name: str, other: Any) -> Iterator[None]:
+def patched(owner: type, name: str, other: Any) -> Iterator[None]:
     before = owner.__dict__[name]
     setattr(owner, name, other)
     try:
@@ -31,7 +31,7 @@ def instead(owner: type, name: str, other: Any) -> Iterator[None]:
 
 
 def _mutant(owner: type, name: str, other: Any) -> Mutant:
-    return lambda: instead(owner, name, other)
+    return lambda: patched(owner, name, other)
 
 
 def _head_without_age(self: HandlerQueue, now: float, age_s: float) -> tuple[int, float, int]:
@@ -62,7 +62,7 @@ def _only_quick_places(self: Pool) -> bool:
     return any(len(runner.batches) < runner.slots and not runner.is_long for runner in self.ready())
 
 
-def _overran_untold(self: OverrunWatch, pool: Pool, runner: Any, batch: Any, *rest: Any) -> list[Any]:
+def _overran_without_relabeling(self: OverrunWatch, pool: Pool, runner: Any, batch: Any, *rest: Any) -> list[Any]:
     batch.is_long = True
     pool.running_long += 1
     pool.running_unknown -= batch.is_unknown
@@ -87,7 +87,7 @@ def _tick_without_hello_limit(self: Upkeep, now: float) -> None:
 MUTANTS: dict[str, Mutant] = {
     "no reserve": _mutant(Pool, "may_start_long", lambda self: True),
     "no re-badging": _mutant(OverrunWatch, "_overran", lambda self, *rest: []),
-    "overruns teach nothing": _mutant(OverrunWatch, "_overran", _overran_untold),
+    "overruns teach nothing": _mutant(OverrunWatch, "_overran", _overran_without_relabeling),
     "no spares": _mutant(Pool, "spares", property(lambda self: 0)),
     "spares stay": _mutant(Staffing, "shed", lambda self, *rest: None),
     "no ageing": _mutant(HandlerQueue, "head", _head_without_age),

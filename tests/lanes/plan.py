@@ -1,6 +1,6 @@
-"""A workload drawn from a seed: handlers and how long they really take, who submits what when, and what goes wrong.
+"""Workloads for the scheduler simulation, drawn from a seed: handlers with true durations, arrivals and faults.
 
-The scheduler sees none of this; it sees what a shell would see of it.
+The scheduler never sees a plan, only the events that result from it.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from dataclasses import dataclass, field, replace
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.task import Lane, Level
 
-Duration = Callable[[random.Random, float], float]  # chance and time of day -> seconds
+Duration = Callable[[random.Random, float], float]  # (generator, current time) -> seconds
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """What a handler really does. `cpu`: the share of its time it computes. `dies`: chance that a run kills its process."""
+    """A handler's true behavior. `cpu` is its share of CPU time, and `dies` the probability that a run crashes."""
 
     declared: Handler
     duration: Duration
@@ -29,7 +29,7 @@ class Kind:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stream:
-    """Tasks of one handler: `rate` a second from `start_s` to `end_s`, in bursts of `burst`."""
+    """Arrivals for one handler: `rate` tasks per second from `start_s` to `end_s`, in bursts of `burst`."""
 
     handler: str
     rate: float
@@ -41,8 +41,8 @@ class Stream:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Trouble:
-    """`what` goes wrong or is changed by the operator, at `at_s` and for `for_s`; `troubles.cause` knows each."""
+class Fault:
+    """A fault or operator action that starts at `at_s` and lasts `for_s`. `faults.inject` lists the kinds."""
 
     what: str
     at_s: float
@@ -59,8 +59,8 @@ class Plan:
     cores: int
     kinds: dict[str, Kind]
     streams: list[Stream]
-    troubles: list[Trouble] = field(default_factory=list)
-    by_room: bool = False  # tasks wait outside and are fetched as there is room, as a node does
+    faults: list[Fault] = field(default_factory=list)
+    by_room: bool = False  # fetch tasks only as capacity allows, as a node does
     end_s: float = 30.0
 
 
@@ -73,7 +73,7 @@ def exponential(mean_s: float) -> Duration:
 
 
 def either(share: float, few: Duration, most: Duration) -> Duration:
-    """`few` in `share` of the runs."""
+    """Use `few` for this share of the runs, and `most` for the rest."""
     return lambda rng, now: few(rng, now) if rng.random() < share else most(rng, now)
 
 
@@ -82,17 +82,17 @@ def turning(at_s: float, before: Duration, after: Duration) -> Duration:
 
 
 def kind(name: str, duration: Duration, **options: object) -> Kind:
-    """Options of `Handler` and of `Kind` together."""
+    """Build a `Kind`. `options` may mix the fields of `Handler` and `Kind`."""
     own = {key: options.pop(key) for key in ("cpu", "dies", "ignores_timeout", "leaks_bytes") if key in options}
     return Kind(declared=Handler(name=name, **options), duration=duration, **own)  # type: ignore[arg-type]
 
 
 def draw_plan(seed: int) -> Plan:
-    """One of the kinds of workload, in all its numbers drawn from the seed."""
+    """Choose one of the `SHAPES` by the seed, and draw its parameters."""
     rng = random.Random(seed)
     name, draw = SHAPES[seed % len(SHAPES)]
     workers = rng.choice([1, 2, 2, 3, 4, 7])
-    kinds, streams, troubles = draw(rng, workers)
+    kinds, streams, faults = draw(rng, workers)
     kinds = [
         replace(each, declared=replace(each.declared, threads=True))
         if not (each.declared.is_async or each.declared.isolate) and rng.random() < 0.5
@@ -106,13 +106,13 @@ def draw_plan(seed: int) -> Plan:
         cores=rng.choice([1, 2, 2, 4, 8]),
         kinds={each.declared.name: each for each in kinds},
         streams=streams,
-        troubles=troubles,
+        faults=faults,
         by_room=rng.random() < 0.4,
         end_s=rng.uniform(10.0, 16.0),
     )
 
 
-Drawn = tuple[list[Kind], list[Stream], list[Trouble]]
+Drawn = tuple[list[Kind], list[Stream], list[Fault]]
 
 
 def _short(rng: random.Random, name: str = "short") -> Kind:
@@ -162,7 +162,7 @@ def _flood(rng: random.Random, workers: int) -> Drawn:
         Stream(handler="short", rate=rng.uniform(5, 50), start_s=0.0, end_s=100.0),
         Stream(handler="sleepy", rate=rng.uniform(0, 8), start_s=2.0, end_s=100.0),
     ]
-    return kinds, streams, [Trouble(what="cancels", at_s=rng.uniform(2, 8), for_s=2.0)]
+    return kinds, streams, [Fault(what="cancels", at_s=rng.uniform(2, 8), for_s=2.0)]
 
 
 def _crashes(rng: random.Random, workers: int) -> Drawn:
@@ -178,12 +178,12 @@ def _crashes(rng: random.Random, workers: int) -> Drawn:
         Stream(handler="long", rate=rng.uniform(0.1, 1.0), start_s=0.0, end_s=100.0),
         Stream(handler="aio", rate=rng.uniform(0, 30), start_s=0.0, end_s=100.0),
     ]
-    troubles = [Trouble(what="kills", at_s=rng.uniform(1, 9), for_s=3.0)]
+    faults = [Fault(what="kills", at_s=rng.uniform(1, 9), for_s=3.0)]
     if rng.random() < 0.5:
-        troubles.append(Trouble(what="early deaths", at_s=rng.uniform(0, 9), for_s=rng.uniform(0.5, 4)))
+        faults.append(Fault(what="early deaths", at_s=rng.uniform(0, 9), for_s=rng.uniform(0.5, 4)))
     if rng.random() < 0.5:
-        troubles.append(Trouble(what="silent", at_s=rng.uniform(0, 5), for_s=2.0))
-    return kinds, streams, troubles
+        faults.append(Fault(what="silent", at_s=rng.uniform(0, 5), for_s=2.0))
+    return kinds, streams, faults
 
 
 def _priorities(rng: random.Random, workers: int) -> Drawn:
@@ -212,7 +212,7 @@ def _memory(rng: random.Random, workers: int) -> Drawn:
         Stream(handler="short", rate=rng.uniform(5, 40), start_s=0.0, end_s=100.0),
         Stream(handler="long", rate=rng.uniform(0.2, 1.5), start_s=0.0, end_s=100.0),
     ]
-    return kinds, streams, [Trouble(what="memory", at_s=rng.uniform(2, 8), for_s=rng.uniform(1, 6))]
+    return kinds, streams, [Fault(what="memory", at_s=rng.uniform(2, 8), for_s=rng.uniform(1, 6))]
 
 
 def _io(rng: random.Random, workers: int) -> Drawn:
@@ -230,8 +230,8 @@ def _io(rng: random.Random, workers: int) -> Drawn:
         Stream(handler="report", rate=rng.uniform(0.2, 3), start_s=0.0, end_s=100.0, burst=rng.choice([1, 20])),
         Stream(handler="tiny", rate=rng.uniform(5, 60), start_s=1.0, end_s=100.0, burst=rng.choice([1, 50])),
     ]
-    troubles = [Trouble(what="kills", at_s=rng.uniform(1, 9), for_s=1.0)] if rng.random() < 0.3 else []
-    return kinds, streams, troubles
+    faults = [Fault(what="kills", at_s=rng.uniform(1, 9), for_s=1.0)] if rng.random() < 0.3 else []
+    return kinds, streams, faults
 
 
 def _operator(rng: random.Random, workers: int) -> Drawn:
@@ -249,8 +249,8 @@ def _operator(rng: random.Random, workers: int) -> Drawn:
     ]
     names = ["short", "limited", "long", "aio"]
     whats = ["pause", "limit", "pause lane", "workers", "take"]
-    troubles = [
-        Trouble(
+    faults = [
+        Fault(
             what=rng.choice(whats),
             at_s=rng.uniform(1, 9),
             for_s=rng.uniform(0.5, 5),
@@ -259,11 +259,11 @@ def _operator(rng: random.Random, workers: int) -> Drawn:
         )
         for _ in range(rng.randint(1, 4))
     ]
-    return kinds, streams, [*troubles, Trouble(what="cancels", at_s=3.0, for_s=3.0)]
+    return kinds, streams, [*faults, Fault(what="cancels", at_s=3.0, for_s=3.0)]
 
 
 def _many(rng: random.Random, workers: int) -> Drawn:
-    """Many handlers and kinds, nothing known of any, all at once."""
+    """Many handlers and kinds of unknown cost, arriving together."""
     kinds, streams = [], []
     for number in range(rng.randint(5, 25)):
         mean_s = rng.choice([0.0003, 0.002, 0.01, 0.05, 0.4])
@@ -283,7 +283,7 @@ def _many(rng: random.Random, workers: int) -> Drawn:
 
 
 def _stuck(rng: random.Random, workers: int) -> Drawn:
-    """Brief tasks in full batches, of which one in hundreds is long or deadly."""
+    """Full batches of very short tasks, of which one in hundreds is long or crashes."""
     slow = fixed(rng.choice([0.1, 0.5, 3.0]))
     kinds = [
         kind("brief", either(rng.choice([0.002, 0.01]), slow, exponential(0.0002)), dies=rng.choice([0.0, 0.002])),
@@ -297,7 +297,9 @@ def _stuck(rng: random.Random, workers: int) -> Drawn:
 
 
 def _overload(rng: random.Random, workers: int) -> Drawn:
-    """More short work than there are places, and long work that has to get through; or long work that no clock has seen end."""
+    """Either a flood of short tasks that must not starve long ones, or long tasks that never finish in time to be
+    measured.
+    """
     mean_s = 0.03
     forever = rng.random() < 0.5
     kinds = [

@@ -1,4 +1,4 @@
-"""The simulated executor with two sources of handlers, of which new versions come while it works."""
+"""A scheduler simulation with two handler sources, whose versions are replaced while tasks run."""
 
 from __future__ import annotations
 
@@ -8,22 +8,24 @@ from typing import Any
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.pools.instructions import Instruction, Send, Start
 from quorate.executor.task import Form
-from tests.lanes.books import Broken
+from tests.lanes.books import Violation
 from tests.lanes.plan import Plan
 from tests.lanes.runner import SimulatedRunner
-from tests.lanes.troubles import cause
-from tests.lanes.world import Judges, World
+from tests.lanes.troubles import inject
+from tests.lanes.world import Observer, World
 
 OTHER = Source(name="other", parts=("other",))
-ROLL_EVERY_S = 1.7  # so that it meets everything else that happens
+ROLL_EVERY_S = 1.7  # an odd period, so that it coincides with all other events
 
 
 class RollingWorld(World):
-    """Every second handler is of the other source. `versions`: the one in force of each; a new one takes over at its first hello, and the
-    old one leaves."""
+    """Handlers alternate between two sources. `versions` has the current version of each.
+
+    A new version takes over when its first runner is ready, and the old one is then dropped.
+    """
 
     def __init__(self, plan: Plan, **others: Any) -> None:
-        super().__init__(plan, Apart(), cause=cause, **others)
+        super().__init__(plan, SourceInvariants(), inject=inject, **others)
         self.loaded: dict[int, Source] = {}  # by runner
         self.versions = {PLAIN.name: PLAIN, OTHER.name: OTHER}
         self.rolled = 0
@@ -62,8 +64,8 @@ class RollingWorld(World):
             self.handlers[name] = replace(kind.declared, source=source)
 
 
-class Apart(Judges):
-    """What holds however many sources there are."""
+class SourceInvariants(Observer):
+    """Checks the invariants that hold with any number of sources."""
 
     def instructed(self, world: World, instruction: Instruction) -> None:
         assert isinstance(world, RollingWorld)
@@ -71,7 +73,7 @@ class Apart(Judges):
             loaded = world.loaded[instruction.runner]
             for task in instruction.tasks:
                 if world.handlers[task.handler].source != loaded:
-                    raise Broken(f"{world.now:.3f} s: a task of {task.handler} goes to a runner of {loaded}")
+                    raise Violation(f"{world.now:.3f} s: a task of {task.handler} goes to a runner of {loaded}")
 
     def turned(self, world: World) -> None:
         for pool in world.scheduler.pools.values():
@@ -80,12 +82,12 @@ class Apart(Judges):
         alive = sum(len(pool.alive()) for pool in processes)
         most = sum(pool.slots + pool.spares_max + 1 for pool in processes)
         if alive > most + 2 * (world.plan.workers + 7):
-            raise Broken(f"{world.now:.3f} s: {alive} processes of {len(processes)} versions")
+            raise Violation(f"{world.now:.3f} s: {alive} processes of {len(processes)} versions")
 
     def stuck(self, world: World) -> None:
-        raise Broken(f"{len(world.open)} tasks wait for ever: {list(world.open.values())[:3]}")
+        raise Violation(f"{len(world.open)} tasks wait for ever: {list(world.open.values())[:3]}")
 
     def over(self, world: World) -> None:
         left = [str(pool.source) for pool in world.scheduler.pools.values() if pool.is_leaving]
         if world.open or left:
-            raise Broken(f"{len(world.open)} tasks never ended; versions that never left: {left}")
+            raise Violation(f"{len(world.open)} tasks never ended; versions that never left: {left}")

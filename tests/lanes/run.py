@@ -1,4 +1,4 @@
-"""Plays one seed and tells what came of it."""
+"""Runs one plan or seed of the scheduler simulation and returns its result."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 
-from tests.lanes.books import Broken
-from tests.lanes.judges import Laws
+from tests.lanes.books import Violation
+from tests.lanes.judges import Invariants
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.plan import Plan, draw_plan
-from tests.lanes.troubles import cause
+from tests.lanes.troubles import inject
 from tests.lanes.world import World
 
 
@@ -32,14 +32,14 @@ class Result:
 
 
 def play(plan: Plan, *, mutant: str | None = None, trace: Callable[[str], None] | None = None) -> Result:
-    laws = Laws()
+    invariants = Invariants()
     began_s = time.process_time()
     why: str | None = None
     with MUTANTS[mutant]() if mutant else nullcontext():
-        world = World(plan, laws, cause=cause, trace=trace)
+        world = World(plan, invariants, inject=inject, trace=trace)
         try:
             world.run()
-        except Broken as error:
+        except Violation as error:
             why = str(error)
         except Exception as error:
             if trace is not None:
@@ -51,7 +51,7 @@ def play(plan: Plan, *, mutant: str | None = None, trace: Callable[[str], None] 
         why=why,
         at_s=world.now,
         ended={status.value: count for status, count in sorted(world.outcomes.items())},
-        checks=laws.counts,
+        checks=invariants.counts,
         cpu_s=time.process_time() - began_s,
     )
 

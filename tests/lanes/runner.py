@@ -1,7 +1,7 @@
-"""A runner as the scheduler's shell would see it, in virtual time: it starts, runs what it is sent, answers, dies.
+"""A simulated worker for the scheduler simulation. It runs the tasks that it is sent in virtual time.
 
-PROCESS and IO_PROCESS run one task after the other, brief ones of a batch (2 ms together) in one step. THREADS and LOOP run `slots` at
-once.
+The forms PROCESS and IO_PROCESS run tasks one at a time, and report up to 2 ms of short tasks together. THREADS and
+LOOP run `slots` tasks concurrently.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ FLUSH_S = 0.002
 
 @dataclass(slots=True)
 class Run:
-    """One task in its runner. `ends`: True done, False its process dies with it."""
+    """One task in a runner. If `dies` is set, it crashes the process."""
 
     number: int
     task: Task
@@ -27,7 +27,7 @@ class Run:
 
 @dataclass(slots=True)
 class Step:
-    """What runs now: one task, or several brief ones one after the other."""
+    """The running task, or several very short tasks that run back to back."""
 
     runs: list[Run]
     began_s: float
@@ -35,7 +35,7 @@ class Step:
 
 
 class SimulatedRunner:
-    """`after(delay_s, call)` schedules; `answer(runner, runs)` and `die(runner)` tell the world."""
+    """`after(delay_s, call)` schedules an event. `answer`, `die` and `leave` report to the simulation."""
 
     def __init__(
         self,
@@ -59,13 +59,13 @@ class SimulatedRunner:
         self.has_begun = False
         self.inbox: deque[Run] = deque()
         self.steps: list[Step] = []
-        self.unsaid: list[Run] = []
+        self.unreported: list[Run] = []
         self._after, self._clock = after, clock
         self._answer, self._die, self._leave = answer, die, leave
 
     def send(self, runs: list[Run]) -> None:
         self.inbox.extend(runs)
-        self._go_on()
+        self._start_next()
 
     def recall(self, numbers: list[int]) -> list[int]:
         wanted = set(numbers)
@@ -75,27 +75,27 @@ class SimulatedRunner:
 
     def drain(self) -> None:
         self.is_draining = True
-        self._go_on()
+        self._start_next()
 
     def running(self) -> list[tuple[int, float]]:
         return [(step.runs[0].number, step.began_s) for step in self.steps]
 
     def true_runs(self) -> list[tuple[Run, float]]:
-        """What runs, and since when."""
+        """Return each running task with its start time."""
         return [(step.runs[0], step.began_s) for step in self.steps]
 
     def stop(self) -> tuple[list[Run], list[Run]]:
-        """The process is over: what ran, and what never began. Answers not sent yet count as ran."""
+        """End the process. Return the runs that had started, including unreported ones, and those that had not."""
         self.is_gone = True
-        ran = [*self.unsaid, *(step.runs[0] for step in self.steps)]
-        unbegun = [run for step in self.steps for run in step.runs[1:]] + list(self.inbox)
-        self.steps, self.unsaid = [], []
+        ran = [*self.unreported, *(step.runs[0] for step in self.steps)]
+        unstarted = [run for step in self.steps for run in step.runs[1:]] + list(self.inbox)
+        self.steps, self.unreported = [], []
         self.inbox.clear()
-        return ran, unbegun
+        return ran, unstarted
 
-    def _go_on(self) -> None:
-        places = 1 if self.form.is_single else self.slots
-        while self.inbox and len(self.steps) < places and not self.is_gone:
+    def _start_next(self) -> None:
+        concurrency = 1 if self.form.is_single else self.slots
+        while self.inbox and len(self.steps) < concurrency and not self.is_gone:
             runs = [self.inbox.popleft()]
             total_s = runs[0].wall_s
             if self.form.is_single:
@@ -114,16 +114,16 @@ class SimulatedRunner:
         if self.is_gone or step not in self.steps:
             return
         if step.runs[-1].dies:
-            self.unsaid += step.runs[:-1]
+            self.unreported += step.runs[:-1]
             step.runs = step.runs[-1:]
             self._die(self)
             return
         self.steps.remove(step)
-        self.unsaid += step.runs
-        self._go_on()
+        self.unreported += step.runs
+        self._start_next()
         self._flush()
 
     def _flush(self) -> None:
-        if self.unsaid and not self.is_gone:
-            runs, self.unsaid = self.unsaid, []
+        if self.unreported and not self.is_gone:
+            runs, self.unreported = self.unreported, []
             self._answer(self, runs)

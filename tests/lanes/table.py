@@ -1,6 +1,6 @@
-"""The table of the executor's design: p99 waits of short and long work at load 0.85 on 8 places, rule by rule.
+"""Measures the p99 waits of short and long tasks on 8 slots at load 0.85, adding one scheduling rule at a time.
 
-`python -m tests.lanes.table` prints it. Each column adds one rule to the one before; without labels at all it is one queue.
+`python -m tests.lanes.table` prints the results. The baseline is a single queue without labels.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from quorate.executor.pools.instructions import Instruction, Send
 from quorate.executor.task import Lane, Task
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.plan import Duration, Kind, Plan, Stream, either, fixed, kind
-from tests.lanes.world import Judges, World
+from tests.lanes.world import Observer, World
 
-PLACES = 8
+SLOTS = 8
 LOAD = 0.85
 SHORT_S, LONG_S, LONG_SHARE = 0.005, 5.0, 0.05
 MISLABELLED = 0.02
 PARETO, PARETO_MIN_S, PARETO_MAX_S, PARETO_CUT_S = 1.1, 0.005, 60.0, 0.1
 
 
-class Stopwatch(Judges):
-    """When each task was offered and when it was sent. Nothing is sent ahead here: no task is brief."""
+class Stopwatch(Observer):
+    """Records each task's wait from offer to send. No task here is short enough to be sent ahead."""
 
     def __init__(self) -> None:
         self._offered_s: dict[int, float] = {}
@@ -49,8 +49,8 @@ class Waits:
 
 
 def bimodal(column: str, *, seconds: float, seed: int = 1) -> Waits:
-    """95 % of 5 ms, 5 % of 5 s."""
-    rate = LOAD * PLACES / ((1 - LONG_SHARE) * SHORT_S + LONG_SHARE * LONG_S)
+    """Measure a workload in which 95% of tasks take 5 ms and 5% take 5 s."""
+    rate = LOAD * SLOTS / ((1 - LONG_SHARE) * SHORT_S + LONG_SHARE * LONG_S)
     if column in ("one queue", "no labels, re-badged, 8 spares"):
         kinds = [kind("mixed", either(LONG_SHARE, fixed(LONG_S), fixed(SHORT_S)), lane=Lane.CPU_SHORT)]
         streams = [_stream("mixed", rate, seconds)]
@@ -70,12 +70,12 @@ def bimodal(column: str, *, seconds: float, seed: int = 1) -> Waits:
 
 
 def pareto(column: str, *, seconds: float, seed: int = 1) -> Waits:
-    """Sizes by Pareto's law with exponent 1.1; short is what takes up to 100 ms."""
+    """Measure a workload with Pareto-distributed durations. Tasks of up to 100 ms count as short."""
     rng = random.Random(99)
     sizes = [min(PARETO_MIN_S * rng.paretovariate(PARETO), PARETO_MAX_S) for _ in range(200_000)]
     small = [size for size in sizes if size <= PARETO_CUT_S]
     large = [size for size in sizes if size > PARETO_CUT_S]
-    rate = LOAD * PLACES / (sum(sizes) / len(sizes))
+    rate = LOAD * SLOTS / (sum(sizes) / len(sizes))
     if column == "one queue":
         kinds = [kind("mixed", _drawn(sizes), lane=Lane.CPU_SHORT)]
         return _play(column, kinds, [_stream("mixed", rate, seconds)], seconds=seconds, seed=seed)
@@ -108,7 +108,7 @@ def _play(column: str, kinds: list[Kind], streams: list[Stream], *, seconds: flo
     plan = Plan(
         seed=seed,
         name=column,
-        workers=PLACES - 1,
+        workers=SLOTS - 1,
         cores=8 if "8 spares" in column else 4,
         kinds={each.declared.name: each for each in kinds},
         streams=streams,

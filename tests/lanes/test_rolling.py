@@ -1,4 +1,4 @@
-"""New versions of handlers come in the middle of every workload: no task is lost or meets another source's runner, old ones leave."""
+"""Handler versions change during each workload: no task is lost or sent to the wrong source, and old versions stop."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Hundreds of drawn workloads, half of them new with each commit, break no law; and each law has a judge that would notice.
+"""Runs the scheduler simulation with fixed seeds, with seeds derived from the commit, and with each mutant.
 
-`python -m tests.lanes --seed n --trace` plays one again.
+Repeat a failure with `python -m tests.lanes --seed n --trace`.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from tests.lanes.run import play_seed
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
 
 ROOT = Path(__file__).parents[2]
-FIXED_SEEDS = 68  # six of each kind of workload, and what is rare; `make simulate WORLD=lanes` plays thousands
+FIXED_SEEDS = 68  # about six per workload shape; `make simulate WORLD=lanes` runs thousands
 FRESH_SEEDS = 22
 
-# rule that is switched off -> seeds of workloads in which that shows
-SHOWN_BY = {
+# mutant -> seeds that detect it
+DETECTED_BY = {
     "no reserve": (0, 1, 2),
     "no re-badging": (1, 0, 9),
     "overruns teach nothing": (10, 21, 32, 43),
@@ -55,31 +55,31 @@ def simulate(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def fresh_start() -> int:
-    """A first seed that changes with each commit; without git, each day."""
+    """Return a first seed derived from the commit, or from the date outside a Git repository."""
     git = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=False)
     name = git.stdout.strip() if git.returncode == 0 else datetime.now(UTC).date().isoformat()
     return 10_000 + zlib.crc32(name.encode()) % 1_000_000
 
 
 @pytest.mark.parametrize(("start", "count"), [(0, FIXED_SEEDS), (fresh_start(), FRESH_SEEDS)])
-def test_no_workload_breaks_a_law(start: int, count: int) -> None:
+def test_no_workload_violates_an_invariant(start: int, count: int) -> None:
     run = simulate("--start", str(start), "--seeds", str(count))
     assert run.returncode == 0, run.stdout + run.stderr
     assert f"{count} seeds" in run.stdout
-    if start == 0:  # in new seeds, which nobody chose, a rare thing may not happen at all
+    if start == 0:  # only the fixed seeds are known to exercise every invariant
         looked_at = dict(re.findall(r"(L\d+) (\d+)", run.stdout.split("checks:")[1]))
         assert len(looked_at) == 14, f"a judge had nothing to judge: {looked_at}"
 
 
 @pytest.mark.parametrize("mutant", sorted(MUTANTS))
-def test_a_rule_that_is_switched_off_is_noticed(mutant: str) -> None:
-    whys = [play_seed(seed, mutant=mutant).why for seed in SHOWN_BY[mutant]]
-    assert any(whys), f"{mutant}: no judge complains in seeds {SHOWN_BY[mutant]}"
+def test_a_mutant_is_detected(mutant: str) -> None:
+    whys = [play_seed(seed, mutant=mutant).why for seed in DETECTED_BY[mutant]]
+    assert any(whys), f"{mutant}: no judge complains in seeds {DETECTED_BY[mutant]}"
 
 
-def test_a_seed_is_one_run() -> None:
+def test_a_seed_is_deterministic() -> None:
     for seed in (2, 6, 9):
-        told: list[list[str]] = [[], []]
-        for lines in told:
+        traces: list[list[str]] = [[], []]
+        for lines in traces:
             play_seed(seed, trace=lines.append)
-        assert told[0] == told[1]
+        assert traces[0] == traces[1]

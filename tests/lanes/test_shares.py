@@ -1,4 +1,4 @@
-"""Handlers that flood one lane together get equal seconds of work, whatever their tasks cost and however many they have."""
+"""Handlers that flood the same lane get equal shares of worker time, whatever their tasks' cost and number."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ import pytest
 from quorate.executor.lanes.lane_queue import LaneQueue
 from quorate.executor.pools.instructions import Instruction
 from quorate.executor.task import Lane, Task
-from tests.lanes.mutants import instead
+from tests.lanes.mutants import patched
 from tests.lanes.plan import Plan, Stream, fixed, kind
 from tests.lanes.runner import Run, SimulatedRunner
-from tests.lanes.world import Judges, World
+from tests.lanes.world import Observer, World
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
 
 UNTIL_S = 8.0
 
 
-class Shares(Judges):
-    """Seconds of work of each handler while all of them wait."""
+class Shares(Observer):
+    """Sums each handler's run time while all handlers have a backlog."""
 
     def __init__(self) -> None:
         self.worked_s: dict[str, float] = {}
@@ -48,17 +48,17 @@ def shares() -> dict[str, float]:
             for name, size_s in sizes_s.items()
         ],
     )
-    judge = Shares()
-    World(plan, judge).run()
-    total_s = sum(judge.worked_s.values())
-    return {name: worked_s / total_s for name, worked_s in judge.worked_s.items()}
+    observer = Shares()
+    World(plan, observer).run()
+    total_s = sum(observer.worked_s.values())
+    return {name: worked_s / total_s for name, worked_s in observer.worked_s.items()}
 
 
-def test_three_floods_share_the_places_in_seconds_of_work() -> None:
+def test_three_floods_get_equal_worker_time() -> None:
     for name, share in shares().items():
         assert 0.28 < share < 0.39, f"{name} got {share:.0%}"
 
 
 def test_without_charges_the_shares_are_not_equal() -> None:
-    with instead(LaneQueue, "charge", lambda self, handler, work_s: None):
+    with patched(LaneQueue, "charge", lambda self, handler, work_s: None):
         assert max(shares().values()) > 0.5

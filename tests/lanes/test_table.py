@@ -1,4 +1,4 @@
-"""The table of waits that the design rests on comes out again, rule by rule, at load 0.85 on 8 places."""
+"""Each scheduling rule measured in `table.py` reduces the waits of short tasks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def test_short_work_does_not_wait_for_long_work_though_some_of_it_is_mislabelled
     assert everything < 0.05
 
 
-def test_wrong_labels_are_the_danger_and_each_rule_against_them_counts() -> None:
+def test_each_rule_against_wrong_labels_reduces_waits() -> None:
     none = bimodal("2 % of long labelled short", seconds=4 * SECONDS, seed=2).short_p99_s
     re_badged = bimodal("+ re-badge", seconds=4 * SECONDS, seed=2).short_p99_s
     spares = bimodal("+ 4 spares", seconds=4 * SECONDS, seed=2).short_p99_s

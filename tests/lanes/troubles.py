@@ -1,22 +1,22 @@
-"""What goes wrong, or is changed by the operator, while a workload runs."""
+"""Injects faults and operator actions into the scheduler simulation."""
 
 from __future__ import annotations
 
 from quorate.executor.task import Lane, Limits, Status
-from tests.lanes.plan import Trouble
+from tests.lanes.plan import Fault
 from tests.lanes.world import World
 
-BACK_OFF_S = 11.0  # after early deaths the next start may wait so long
+BACK_OFF_S = 11.0  # the longest delay of the next start after early deaths
 
 
-def cause(world: World, trouble: Trouble) -> None:
-    """Begins it now; it ends by itself."""
-    world.say(f"trouble: {trouble}")
-    until_s = world.now + trouble.for_s
-    match trouble.what:
+def inject(world: World, fault: Fault) -> None:
+    """Start a fault and schedule its end."""
+    world.log(f"trouble: {fault}")
+    until_s = world.now + fault.for_s
+    match fault.what:
         case "memory":
             world.memory_share = 0.85
-            world.after(trouble.for_s, lambda: _memory_again(world))
+            world.after(fault.for_s, lambda: _memory_again(world))
         case "early deaths":
             world.early_deaths_until_s = until_s
             world.disturbed_s = max(world.disturbed_s, until_s + BACK_OFF_S)
@@ -29,28 +29,28 @@ def cause(world: World, trouble: Trouble) -> None:
         case "cancels":
             _cancel_some(world, until_s)
         case "take":
-            for task in world.scheduler.backlog.take([trouble.name], [Lane.CPU_LONG]):
+            for task in world.scheduler.backlog.take([fault.name], [Lane.CPU_LONG]):
                 world.end(task, Status.RETURNED)
         case "pause":
-            _tune(world, trouble, Limits(paused_handlers=frozenset([trouble.name])))
+            _tune(world, fault, Limits(paused_handlers=frozenset([fault.name])))
         case "limit":
-            _tune(world, trouble, Limits(handlers={trouble.name: trouble.number}))
+            _tune(world, fault, Limits(handlers={fault.name: fault.number}))
         case "pause lane":
-            lane = list(Lane)[trouble.number % 4]
-            _tune(world, trouble, Limits(paused_lanes=frozenset([lane]), lanes={lane: trouble.number}))
+            lane = list(Lane)[fault.number % 4]
+            _tune(world, fault, Limits(paused_lanes=frozenset([lane]), lanes={lane: fault.number}))
         case "workers":
-            _tune(world, trouble, Limits(workers=trouble.number, loop_tasks_max=10, io_threads_max=5))
+            _tune(world, fault, Limits(workers=fault.number, loop_tasks_max=10, io_threads_max=5))
         case _:
-            raise ValueError(trouble.what)
+            raise ValueError(fault.what)
 
 
 def _memory_again(world: World) -> None:
     world.memory_share = 0.3
 
 
-def _tune(world: World, trouble: Trouble, limits: Limits) -> None:
+def _tune(world: World, fault: Fault, limits: Limits) -> None:
     world.tune(limits)
-    world.after(trouble.for_s, lambda: world.tune(Limits()))
+    world.after(fault.for_s, lambda: world.tune(Limits()))
 
 
 def _kill_one(world: World) -> None:

@@ -1,7 +1,7 @@
-"""The rest of an executor, in virtual time: arrivals, a shell without a will of its own, runners, and what goes wrong.
+"""The event loop of the scheduler simulation: the real `Scheduler`, with simulated arrivals, runners and faults.
 
-One heap of events is all the time there is. After each event the scheduler has its turn, as after each turn of the real shell, and the
-judges look.
+Time is virtual. After each event the scheduler takes a turn, as it does in the real executor, and an `Observer` checks
+the result.
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from quorate.executor.pools import upkeep
 from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import Lane, Limits, Sample, Status, Task
-from tests.lanes.plan import Plan, Stream, Trouble
+from tests.lanes.plan import Fault, Plan, Stream
 from tests.lanes.runner import Run, SimulatedRunner
 
 upkeep.STARTUP_S_MAX = SILENT_S = 30.0  # instead of five minutes, of which four and a half would show nothing
-LOOK_S = 0.05
+POLL_S = 0.05
 BEAT_S = 0.5
 GAUGE_S = 1.0
 ATTEMPTS_MAX = 3
 START_S = (0.01, 0.12)
-DRAIN_S_MAX = 600.0  # of virtual time after the last arrival: then something waits for ever
-SETTLE_S = 40.0  # after everything has ended: surplus runners go
+DRAIN_S_MAX = 600.0  # a task that is still open this long after the last arrival counts as stuck
+SETTLE_S = 40.0  # time after the last task for surplus runners to stop
 SAMPLED_BELOW_S = 50e-6
 
 
 class World:
-    """`run()` plays the plan; `judges` is told of each event and raises what is broken."""
+    """`run()` runs the plan. `observer` receives every event and raises if an invariant is violated."""
 
     def __init__(
         self,
         plan: Plan,
-        judges: Judges,
+        observer: Observer,
         *,
-        cause: Callable[[World, Trouble], None] | None = None,
+        inject: Callable[[World, Fault], None] | None = None,
         trace: Callable[[str], None] | None = None,
     ) -> None:
         self.plan = plan
@@ -55,7 +55,7 @@ class World:
         self.open: dict[int, Task] = {}  # by seq: offered or waiting outside, not ended
         self.outcomes: Counter[Status] = Counter()
         self.topics: dict[Lane, deque[Task]] = {lane: deque() for lane in Lane}
-        self.memory_share = self.told_memory_share = 0.3
+        self.memory_share = self.reported_memory_share = 0.3
         self.early_deaths_until_s = -1.0
         self.silent_until_s = -1.0
         self.disturbed_s = 0.0  # when the last process died or was kept from starting
@@ -63,8 +63,8 @@ class World:
         self._events: list[tuple[float, int, Callable[[], None]]] = []
         self._event = 0
         self._seq = 0
-        self._judges = judges
-        self._cause = cause or _nothing
+        self._observer = observer
+        self._inject = inject or _nothing
         self._trace = trace
 
     def after(self, delay_s: float, call: Callable[[], None]) -> None:
@@ -74,25 +74,25 @@ class World:
     def run(self) -> None:
         for stream in self.plan.streams:
             self._next_arrival(stream, stream.start_s)
-        for trouble in self.plan.troubles:
-            self.after(trouble.at_s, lambda trouble=trouble: self._cause(self, trouble))  # type: ignore[misc]
-        for every_s, call in ((LOOK_S, self._look), (BEAT_S, self._beat), (GAUGE_S, self._gauge)):
+        for fault in self.plan.faults:
+            self.after(fault.at_s, lambda fault=fault: self._inject(self, fault))  # type: ignore[misc]
+        for every_s, call in ((POLL_S, self._poll), (BEAT_S, self._beat), (GAUGE_S, self._gauge)):
             self._each(every_s, call)
         self._turn()
         while self._events and not self.is_over:
             self.now, _, call = heapq.heappop(self._events)
             call()
             self._turn()
-        self._judges.over(self)
+        self._observer.over(self)
 
-    def say(self, text: str) -> None:
+    def log(self, text: str) -> None:
         if self._trace is not None:
             self._trace(f"{self.now:9.4f} {text}")
 
     @property
     def scheduler_is_guarded(self) -> bool:
-        """It was told that memory is short."""
-        return self.told_memory_share > 0.8
+        """Whether the scheduler has been notified of memory pressure."""
+        return self.reported_memory_share > 0.8
 
     # Arrivals.
 
@@ -110,7 +110,7 @@ class World:
             self._next_arrival(stream, self.now + self.rng.expovariate(stream.rate / stream.burst))
 
     def submit(self, tasks: list[Task]) -> None:
-        """As the cluster does: what is unknown before the first hello waits outside too."""
+        """Submit tasks. As in a cluster, they wait outside the executor until the handlers are loaded."""
         self.open.update({task.seq: task for task in tasks})
         if self.plan.by_room or not self.handlers:
             for task in tasks:
@@ -119,7 +119,7 @@ class World:
             self._offer(tasks)
 
     def _offer(self, tasks: list[Task]) -> None:
-        self._judges.offered(self, tasks)
+        self._observer.offered(self, tasks)
         self.scheduler.offer(tasks, self.now)
 
     def _fetch(self) -> None:
@@ -137,21 +137,21 @@ class World:
         self._fetch()
         self.scheduler.tick(self.now)
         for instruction in self.scheduler.instructions(self.now):
-            self._judges.instructed(self, instruction)
+            self._observer.instructed(self, instruction)
             self._carry_out(instruction)
         self.scheduler.label_changes()
-        self._judges.turned(self)
+        self._observer.turned(self)
         if self.now > self.plan.end_s and not self.open and not self._is_settling:
             self._is_settling = True
             self.after(SETTLE_S, self._finish)
         if self.now > self.plan.end_s + DRAIN_S_MAX + SETTLE_S:
-            self._judges.stuck(self)
+            self._observer.stuck(self)
 
     def _finish(self) -> None:
         self.is_over = True
 
     def _carry_out(self, instruction: Instruction) -> None:
-        self.say(str(instruction) if not isinstance(instruction, Send) else _told(instruction))
+        self.log(str(instruction) if not isinstance(instruction, Send) else _describe(instruction))
         if isinstance(instruction, Start):
             self._start(instruction)
             return
@@ -217,62 +217,62 @@ class World:
     def _recall(self, runner: SimulatedRunner, numbers: list[int]) -> None:
         if not runner.is_gone:
             back = runner.recall(numbers)
-            self._judges.returned(self, runner, back)
+            self._observer.returned(self, runner, back)
             self.scheduler.returned(runner.number, back, self.now)
 
     def _answered(self, runner: SimulatedRunner, runs: list[Run]) -> None:
         tasks = self.scheduler.ended(runner.number, [run.number for run in runs], self.now)
-        places: dict[tuple[str, str], list[Run]] = {}
+        by_handler: dict[tuple[str, str], list[Run]] = {}
         for run, task in zip(runs, tasks, strict=True):
-            self._judges.ended(self, runner, run, task)
-            places.setdefault((run.task.handler, run.task.kind), []).append(run)
+            self._observer.ended(self, runner, run, task)
+            by_handler.setdefault((run.task.handler, run.task.kind), []).append(run)
             runner.rss_bytes += self.plan.kinds[run.task.handler].leaks_bytes
             self.end(run.task, Status.DONE)
-        for (handler, kind), some in places.items():
+        for (handler, kind), some in by_handler.items():
             cpu = self.plan.kinds[handler].cpu
             mean_s = self.labels.mean_s(handler, kind)
-            told = some[:: 16 if mean_s is not None and mean_s < SAMPLED_BELOW_S else 1]
-            samples = [Sample(run.wall_s, run.wall_s * cpu, run.wall_s * (1 - cpu)) for run in told]
+            sampled = some[:: 16 if mean_s is not None and mean_s < SAMPLED_BELOW_S else 1]
+            samples = [Sample(run.wall_s, run.wall_s * cpu, run.wall_s * (1 - cpu)) for run in sampled]
             self.scheduler.measured(handler, kind, samples, len(some), self.now)
 
     def die(self, runner: SimulatedRunner, *, blamed: int | None = None, status: Status = Status.DIED) -> None:
-        """Its process is over without having been asked: settle, then tell."""
+        """Simulate a crash or kill: settle the runner's tasks, then report that it is gone."""
         if runner.is_gone:
             return
         self.disturbed_s = max(self.disturbed_s, self.now)
-        self.say(f"runner {runner.number} dies")
-        saved = runner.unsaid
-        runner.unsaid = []
+        self.log(f"runner {runner.number} dies")
+        saved = runner.unreported
+        runner.unreported = []
         if saved:
             self._answered(runner, saved)
-        ran, unbegun = runner.stop()
+        ran, unstarted = runner.stop()
         for run in ran:
             (task,) = self.scheduler.ended(runner.number, [run.number], self.now)
-            self._judges.ended(self, runner, run, task)
+            self._observer.ended(self, runner, run, task)
             if blamed is None:
                 self._again(run.task)
             elif run.number == blamed:
                 self.end(run.task, status)
             else:
                 self._offer([run.task])  # LOST costs no attempt
-        numbers = [run.number for run in unbegun]
-        self._judges.returned(self, runner, numbers)
+        numbers = [run.number for run in unstarted]
+        self._observer.returned(self, runner, numbers)
         self.scheduler.returned(runner.number, numbers, self.now)
         self._gone(runner, early=not runner.has_begun)
 
     def _killed(self, runner: SimulatedRunner, number: int | None, status: Status) -> None:
         if number is not None and all(run.number != number for run, _ in runner.true_runs()):
-            number = -1  # it ended in the same moment: nobody is to blame
+            number = -1  # the task ended just before the kill, so no task is blamed
         self.die(runner, blamed=-1 if number is None else number, status=status)
 
     def _left(self, runner: SimulatedRunner) -> None:
         runner.is_gone = True
-        self.say(f"runner {runner.number} leaves")
+        self.log(f"runner {runner.number} leaves")
         self._gone(runner, early=False)
 
     def _gone(self, runner: SimulatedRunner, *, early: bool) -> None:
         del self.runners[runner.number]
-        self._judges.gone(self, runner)
+        self._observer.gone(self, runner)
         self.scheduler.gone(runner.number, self.now, early=early, why="signal")
 
     def _again(self, task: Task) -> None:
@@ -284,7 +284,7 @@ class World:
         self._offer([again])
 
     def end(self, task: Task, status: Status) -> None:
-        self._judges.settled(self, task)
+        self._observer.settled(self, task)
         self.open.pop(task.seq, None)
         self.outcomes[status] += 1
 
@@ -293,7 +293,7 @@ class World:
         self.disturbed_s = max(self.disturbed_s, self.now)
         self.scheduler.tune(limits, self.now)
 
-    # Clockwork.
+    # Periodic events.
 
     def _each(self, every_s: float, call: Callable[[], None]) -> None:
         def tick() -> None:
@@ -302,11 +302,11 @@ class World:
 
         self.after(every_s, tick)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         for runner in list(self.runners.values()):
             if runner.is_ready:
                 running = runner.running()
-                self._judges.looked(self, runner, running)
+                self._observer.looked(self, runner, running)
                 self.scheduler.inspect_running(runner.number, running, self.now)
 
     def _beat(self) -> None:
@@ -315,20 +315,20 @@ class World:
                 self.scheduler.heartbeat(runner.number, runner.rss_bytes, 0.0001, self.now)
 
     def _gauge(self) -> None:
-        self.told_memory_share = self.memory_share
+        self.reported_memory_share = self.memory_share
         self.scheduler.gauges(self.memory_share, 10.0, self.now)
 
 
-def _nothing(world: World, trouble: Trouble) -> None:
+def _nothing(world: World, fault: Fault) -> None:
     """For workloads without troubles."""
 
 
-def _told(send: Send) -> str:
+def _describe(send: Send) -> str:
     return f"Send(runner={send.runner}, first={send.first}, {len(send.tasks)} x {send.tasks[0].handler})"
 
 
-class Judges:
-    """What a judge may be told. Nothing here judges."""
+class Observer:
+    """Base class for checkers and measurements. It receives the simulation's events and ignores them."""
 
     def offered(self, world: World, tasks: list[Task]) -> None: ...
     def instructed(self, world: World, instruction: Instruction) -> None: ...

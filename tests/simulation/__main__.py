@@ -13,7 +13,7 @@ if os.environ.get("PYTHONHASHSEED") != "0":  # set order depends on the hash see
     os.environ["PYTHONHASHSEED"] = "0"
     os.execv(sys.executable, [sys.executable, "-m", "tests.simulation", *sys.argv[1:]])
 
-from tests.seeds import seed_options, tell_many
+from tests.seeds import report_results, seed_options
 from tests.simulation.directed import SCENARIOS
 from tests.simulation.mutants.registry import MUTANTS
 from tests.simulation.runs.faults import draw_plan
@@ -36,7 +36,7 @@ def main() -> int:
         return run_one(options)
     seeds = [*range(options.start, options.start + options.seeds), *fresh_seeds(options.of, options.fresh)]
     results = run_many(seeds, mutant=options.mutant, jobs=options.jobs)
-    return tell_many(results, print_result, first=options.first)
+    return report_results(results, print_result, first=options.first)
 
 
 def run_one(arguments: argparse.Namespace) -> int:

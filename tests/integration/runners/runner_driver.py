@@ -94,7 +94,7 @@ class Runner:
     def tell(self, *message: object) -> None:
         self.control.sendall(encode_frame(message))
 
-    def tell_many(self, messages: list[tuple[object, ...]]) -> None:
+    def report_results(self, messages: list[tuple[object, ...]]) -> None:
         self.control.sendall(b"".join(encode_frame(message) for message in messages))
 
     def pump(self, timeout_s: float) -> bool:

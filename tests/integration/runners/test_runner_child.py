@@ -96,7 +96,7 @@ def test_cancelling_brief_tasks_never_interrupts_a_neighbor(runner: Runner) -> N
     end_s = time.monotonic() + 15
     while cancelled < 10 and time.monotonic() < end_s:
         numbers = runner.run_many("blink", [((50_000,), {})] * 32)
-        runner.tell_many([("cancel", number) for number in numbers[::2]])
+        runner.report_results([("cancel", number) for number in numbers[::2]])
         for number in numbers:
             status = runner.outcome(number)[0]
             assert status == "done" or (status == "cancelled" and (number - numbers[0]) % 2 == 0)

@@ -112,7 +112,7 @@ def test_cancelling_brief_tasks_never_interrupts_a_neighbor(runner: Runner, pref
         turn += 1
         count = turn % 40 if prefix else turn * 100 % 3000
         numbers = runner.run_many(f"{prefix}blink", [((count,), {})] * 32)
-        runner.tell_many([("cancel", number) for number in numbers[::2]])
+        runner.report_results([("cancel", number) for number in numbers[::2]])
         for number in numbers:
             status = runner.outcome(number)[0]
             assert status == "done" or (status == "cancelled" and (number - numbers[0]) % 2 == 0)

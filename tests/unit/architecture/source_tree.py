@@ -1,4 +1,4 @@
-"""Who imports whom, read from the source: each imported name is followed through the doors of packages to the file that defines it."""
+"""Builds the import graph of the source. Names that a package re-exports are traced to the file that defines them."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ FILES = sorted(
     for path in (ROOT / package).rglob("*.py")
     if "_pb2" not in path.name
 )
-DOOR = "__init__.py"
+PACKAGE_INIT = "__init__.py"
 
 
 @cache
 def imported(file: str) -> frozenset[tuple[str, str]]:
-    """(module, name) of all imports, wherever they stand in the file; name "" for `import module`."""
+    """Return the (module, name) of every import in the file. The name is "" for `import module`."""
     return frozenset(imports_of((ROOT / file).read_text(encoding="utf-8")))
 
 
@@ -38,26 +38,26 @@ def libraries(file: str) -> set[str]:
 
 @cache
 def own_imports(file: str) -> frozenset[str]:
-    """The files of ours whose names this one uses."""
+    """Return the project files that define the names this file imports."""
     homes = {_home(module, name) for module, name in imported(file) if module.startswith("quorate")}
     return frozenset(home for home in homes if home is not None and home != file)
 
 
 def _home(module: str, name: str) -> str | None:
     file = _file(f"{module}.{name}") or _file(module)
-    if file is None or not file.endswith(DOOR):
+    if file is None or not file.endswith(PACKAGE_INIT):
         return file
-    handed_on = [_home(*one) for one in imported(file) if one[1] == name and one[0] != module]
-    return handed_on[0] if handed_on else file
+    reexported = [_home(*one) for one in imported(file) if one[1] == name and one[0] != module]
+    return reexported[0] if reexported else file
 
 
 def _file(module: str) -> str | None:
     path = module.removeprefix("quorate.").replace(".", "/")
-    return next((each for each in (f"{path}.py", f"{path}/{DOOR}") if each in FILES), None)
+    return next((each for each in (f"{path}.py", f"{path}/{PACKAGE_INIT}") if each in FILES), None)
 
 
-def circles() -> list[list[str]]:
-    """Files that import each other in a loop (Tarjan's strongly connected components)."""
+def cycles() -> list[list[str]]:
+    """Return the groups of files that import each other (Tarjan's strongly connected components)."""
     index: dict[str, int] = {}
     low: dict[str, int] = {}
     path: list[str] = []

@@ -1,26 +1,28 @@
-"""The house: imports run down its floors, never back up, and what decides knows no clock."""
+"""Imports point down the layers in `layers_*.py`, and cores import no clock, randomness or I/O."""
 
 from __future__ import annotations
 
 import pytest
 
 from tests.unit.architecture import layers_cluster, layers_consensus, layers_executor
-from tests.unit.architecture.source_tree import DOOR, FILES, circles, imports_of, libraries, own_imports
+from tests.unit.architecture.source_tree import FILES, PACKAGE_INIT, cycles, imports_of, libraries, own_imports
 
 pytestmark = pytest.mark.unit
 
 TABLES = {"cluster": layers_cluster, "consensus": layers_consensus, "executor": layers_executor}
 IMPURE = {"asyncio", "logging", "os", "random", "secrets", "socket", "subprocess", "threading", "time"}
-ROOMS = {"consensus": {"consensus"}, "executor": {"executor"}, "cluster": {"cluster", "consensus", "executor"}}
-INSIDE = [file for file in FILES if file.split("/")[0] in TABLES and not file.endswith(DOOR)]
-WITH_CHANCE = "cluster/values/formats/separator.py"  # drawn once, when it is imported; it says why
+MAY_IMPORT = {"consensus": {"consensus"}, "executor": {"executor"}, "cluster": {"cluster", "consensus", "executor"}}
+INSIDE = [file for file in FILES if file.split("/")[0] in TABLES and not file.endswith(PACKAGE_INIT)]
+USES_RANDOMNESS = (
+    "cluster/values/formats/separator.py"  # draws one random value at import, for a reason given in that file
+)
 
 
-def floor(file: str) -> tuple[int, str]:
-    """Which floor, and the entry of the table: the longest that fits."""
+def layer_of(file: str) -> tuple[int, str]:
+    """Return the file's layer number and the longest matching entry of the layer table."""
     table = TABLES[file.split("/")[0]].LAYERS
     fitting = [(number, entry) for number, entries in enumerate(table) for entry in entries if file.startswith(entry)]
-    assert fitting, f"{file} stands on no floor: add it to the table"
+    assert fitting, f"{file} is in no layer: add it to the table"
     return max(fitting, key=lambda each: len(each[1]))
 
 
@@ -31,31 +33,31 @@ def test_the_reader_of_imports_sees_every_form() -> None:
 
 @pytest.mark.parametrize("file", FILES)
 def test_only_cluster_knows_the_other_two(file: str) -> None:
-    assert {other.split("/")[0] for other in own_imports(file)} <= ROOMS[file.split("/")[0]]
+    assert {other.split("/")[0] for other in own_imports(file)} <= MAY_IMPORT[file.split("/")[0]]
 
 
 @pytest.mark.parametrize("file", INSIDE)
 def test_imports_run_down(file: str) -> None:
-    number, entry = floor(file)
+    number, entry = layer_of(file)
     own = file.split("/")[0]
-    others = [each for each in own_imports(file) if each.startswith(own) and each != f"{own}/{DOOR}"]
-    upward = [each for each in others if floor(each)[1] != entry and floor(each)[0] >= number]
+    others = [each for each in own_imports(file) if each.startswith(own) and each != f"{own}/{PACKAGE_INIT}"]
+    upward = [each for each in others if layer_of(each)[1] != entry and layer_of(each)[0] >= number]
     assert upward == []
 
 
-def test_no_files_import_each_other_in_a_circle() -> None:
-    assert [each for each in circles() if each[0].split("/")[0] in TABLES] == []
+def test_there_are_no_import_cycles() -> None:
+    assert [each for each in cycles() if each[0].split("/")[0] in TABLES] == []
 
 
 CORES = [file for file in INSIDE if file.startswith(TABLES[file.split("/")[0]].CORES)]
 
 
 @pytest.mark.parametrize("file", CORES)
-def test_a_core_has_no_clock_no_chance_and_no_world(file: str) -> None:
-    """Nor does anything that it imports."""
+def test_a_core_has_no_clock_randomness_or_io(file: str) -> None:
+    """This includes everything that it imports."""
     reached, found = {file}, [file]
     for each in found:
         impure = libraries(each) & IMPURE
-        assert impure == ({"secrets"} if each == WITH_CHANCE else set()), f"{file} reaches {each}"
+        assert impure == ({"secrets"} if each == USES_RANDOMNESS else set()), f"{file} reaches {each}"
         found += own_imports(each) - reached
         reached |= own_imports(each)

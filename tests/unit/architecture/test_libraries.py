@@ -1,4 +1,4 @@
-"""Each big library has one home, and what may end the process is not asked of it."""
+"""Each major library is imported only by its designated modules, and unsafe Kafka calls are avoided."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ HOMES = {  # library -> the files, or folders, that may import it
 
 
 @pytest.mark.parametrize("library", HOMES)
-def test_a_library_stays_in_its_home(library: str) -> None:
+def test_a_library_is_imported_only_by_its_designated_modules(library: str) -> None:
     assert [file for file in FILES if library in libraries(file) and not file.startswith(HOMES[library])] == []
 
 
@@ -44,8 +44,8 @@ def test_a_library_stays_in_its_home(library: str) -> None:
         ("delete_records", ["cluster/kafka/topics/topic_admin.py"]),
     ],
 )
-def test_no_admin_client_is_asked_what_may_take_the_process_with_it(question: str, homes: list[str]) -> None:
-    """`cluster/kafka/queries/lag.py` and `topic_admin.py` say why."""
+def test_admin_calls_that_can_crash_the_process_are_avoided(question: str, homes: list[str]) -> None:
+    """These calls can crash the process; see `cluster/kafka/queries/lag.py` and `topic_admin.py`."""
     assert [file for file in FILES if f".{question}(" in (ROOT / file).read_text()] == homes
 
 

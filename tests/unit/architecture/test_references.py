@@ -1,4 +1,4 @@
-"""Texts name files that exist: what a reader is sent to is there."""
+"""The files and headings that docs and source comments refer to exist."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[3]
 FOLDERS = ("cluster", "consensus", "executor", "quorate", "bench", "docs", "examples", "tests")
 NAMED = re.compile(r"(?<![\w/.<{*-])((?:[\w-]+/)*[\w-]+\.(?:py|md|proto|toml))\b(?!\()")
 LINKED = re.compile(r"\]\(([^)#:\s]*)(?:#([^)\s]+))?\)")
-OF_OTHERS = {
+EXTERNAL_FILES = {
     "shop.py",
     "checkout.py",
     "test_shop.py",
@@ -22,7 +22,7 @@ OF_OTHERS = {
     "syncobj.py",
     "transport.py",
     "pyproject.toml",
-}  # a user's in an example, and the library's
+}  # files in examples of user code, and in pysyncobj
 
 
 def texts(*endings: str) -> Iterator[tuple[str, str]]:
@@ -40,13 +40,13 @@ def test_files_that_texts_name_exist() -> None:
         f"{path}: {name}"
         for path, text in texts(".py", ".md")
         for name in set(NAMED.findall(text))
-        if name not in ends and name not in OF_OTHERS and (name.endswith(".md") or not path.startswith("tests/"))
+        if name not in ends and name not in EXTERNAL_FILES and (name.endswith(".md") or not path.startswith("tests/"))
     ]
     assert sorted(missing) == []
 
 
 def headings(page: Path) -> set[str]:
-    """As GitHub names them in links."""
+    """Return the page's heading anchors, as GitHub generates them."""
     titles = re.findall(r"^#+ (.+)$", page.read_text(encoding="utf-8"), re.MULTILINE)
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
 
