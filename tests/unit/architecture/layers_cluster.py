@@ -1,5 +1,8 @@
-"""The floors of `cluster`, lowest first. A file imports from its own entry and from lower floors; entries of one floor know nothing of each
-other. `CORES`: no clock, chance, thread, socket, process or environment, neither of their own nor through what they import."""
+"""The layers of `cluster`, lowest first.
+
+A file imports from its own entry and from lower tuples. Entries of one tuple do not import each other. `CORES` use no
+clock, randomness, thread, socket, process or environment, directly or through their imports.
+"""
 
 LAYERS = (
     ("cluster/values/", "cluster/watched_thread.py"),

@@ -1,12 +1,15 @@
-"""The floors of `consensus`, lowest first. A file imports from its own entry and from lower floors; entries of one floor know nothing of
-each other. `CORES`: no clock, chance, thread, socket, process or environment, neither of their own nor through what they import."""
+"""The layers of `consensus`, lowest first.
+
+A file imports from its own entry and from lower tuples. Entries of one tuple do not import each other. `CORES` use no
+clock, randomness, thread, socket, process or environment, directly or through their imports.
+"""
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ("consensus/errors.py", "consensus/views.py"),
     ("consensus/arguments.py", "consensus/config.py"),
     ("consensus/ledger/", "consensus/storage/", "consensus/transport/"),  # state, disk, network
-    ("consensus/raft/",),  # one log for all nodes: elections, replication, changes of the group
-    ("consensus/replica/",),  # a node: calls become entries of the log, entries change the state
+    ("consensus/raft/",),  # elections, replication and membership
+    ("consensus/replica/",),  # turns calls into log entries and applies them
     ("consensus/operations.py", "consensus/stored_ledger.py"),
     ("consensus/ledger_calls.py",),
     ("consensus/key_calls.py", "consensus/key_reads.py"),

@@ -45,7 +45,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("executor/worker_process/", "executor/runners/"),
     ("executor/testing.py", "executor/engine/"),
     ("executor/remote_workers/",),
-    # The thread that owns all runners, and the door in front of it.
+    # The thread that owns all runners, and its public interface.
     ("executor/owner_commands.py", "executor/submitted_runs.py"),
     ("executor/owner_thread.py",),
     ("executor/executor.py",),
@@ -53,7 +53,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("executor/__init__.py",),
 )
 
-# Files without clock, chance, thread, socket, process or environment, neither of their own nor through what they import.
+# Files that use no clock, randomness, thread, socket, process or environment, directly or through their imports.
 CORES: tuple[str, ...] = (
     "executor/capacity/",
     "executor/labels/",
