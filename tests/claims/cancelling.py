@@ -16,7 +16,7 @@ from quorate.cluster.engine.life.events import CancelsChanged
 from quorate.cluster.engine.tables.cancels import CancelsState, acknowledge, unwanted
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import Outcome, operations
-from tests.claims.judges import Violation
+from tests.claims.checkers import Violation
 
 if TYPE_CHECKING:
     from tests.claims.node import SimNode

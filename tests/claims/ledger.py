@@ -12,7 +12,7 @@ from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.operations import ClaimAnswer, ExecuteAnswer, Operation
-from tests.claims.judges import Violation
+from tests.claims.checkers import Violation
 
 Answer = TypeVar("Answer")
 CLOSED = "is closed"

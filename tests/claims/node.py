@@ -43,7 +43,7 @@ from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, operations
 from quorate.consensus.operations import Operation
 from tests.claims.cancelling import CancelReporterModel
-from tests.claims.judges import Deliveries, Violation
+from tests.claims.checkers import Deliveries, Violation
 from tests.claims.kafka import Stored, uncounted_of
 from tests.claims.ledger import SessionClosed, StaleProposer
 from tests.claims.reader import Reader

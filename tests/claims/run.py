@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from quorate.executor import Guarantee
-from tests.claims.judges import Violation
+from tests.claims.checkers import Violation
 from tests.claims.mutants import CANCELLATION_MUTANTS, MUTANTS, POISON_MUTANTS
 from tests.claims.plan import FaultKind, Plan, cancelling_plan, draw_plan, harsh_plan, single_fault
 from tests.claims.world import World

@@ -56,7 +56,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordPlace, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Answer, Guarantee, Task
-from tests.claims.judges import Deliveries
+from tests.claims.checkers import Deliveries
 
 pytestmark = pytest.mark.unit
 

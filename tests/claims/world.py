@@ -13,8 +13,8 @@ from heapq import heappop, heappush
 
 from quorate.executor.checks import Answer
 from tests.claims.cancelling import Cancelling
+from tests.claims.checkers import Violation, Witness
 from tests.claims.faults import Faults
-from tests.claims.judges import Violation, Witness
 from tests.claims.kafka import Kafka, Stored
 from tests.claims.ledger import Ledger
 from tests.claims.node import SimNode

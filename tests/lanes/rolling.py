@@ -8,10 +8,10 @@ from typing import Any
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.pools.instructions import Instruction, Send, Start
 from quorate.executor.task import Form
-from tests.lanes.books import Violation
+from tests.lanes.accounting import Violation
+from tests.lanes.faults import inject
 from tests.lanes.plan import Plan
 from tests.lanes.runner import SimulatedRunner
-from tests.lanes.troubles import inject
 from tests.lanes.world import Observer, World
 
 OTHER = Source(name="other", parts=("other",))

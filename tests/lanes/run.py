@@ -8,11 +8,11 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 
-from tests.lanes.books import Violation
-from tests.lanes.judges import Invariants
+from tests.lanes.accounting import Violation
+from tests.lanes.faults import inject
+from tests.lanes.invariants import Invariants
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.plan import Plan, draw_plan
-from tests.lanes.troubles import inject
 from tests.lanes.world import World
 
 

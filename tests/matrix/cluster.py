@@ -22,8 +22,8 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
 from tests.chaos.key_service.witness import WitnessProcess, read_log
+from tests.matrix.breakpoints import NODE, OUTCOME, BreakpointServer
 from tests.matrix.cells import End
-from tests.matrix.desk import NODE, OUTCOME, BreakpointServer
 
 ROOT: Final = Path(__file__).parents[2]
 NAMES: Final = ("node1", "node2", "node3")

@@ -11,7 +11,7 @@ from typing import Any
 
 from quorate.executor import Context, Guarantee, Retry, checks, handler
 from tests.chaos.key_service.witness import Witness
-from tests.matrix.desk import report
+from tests.matrix.breakpoints import report
 
 SETTLE_S = 0.3  # data sent by a killed process reaches the witness within this time
 ONCE = Retry(max_attempts=1)

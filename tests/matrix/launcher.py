@@ -18,7 +18,7 @@ from functools import wraps
 from typing import Any, Final
 
 from quorate.consensus import ClaimState, KeyService
-from tests.matrix.desk import OUTCOME, report
+from tests.matrix.breakpoints import OUTCOME, report
 from tests.matrix.hooks import HOOKS, READ, Hook, Marked, find, places_read
 
 LEASE_S: Final = 5.0

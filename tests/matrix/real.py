@@ -19,9 +19,9 @@ from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import NewTask, TaskState
 from quorate.executor import Guarantee, encode_arguments
+from tests.matrix.breakpoints import Held
 from tests.matrix.cells import Cell, End, Ending, Fault
 from tests.matrix.cluster import NAMES, Cluster
-from tests.matrix.desk import Held
 from tests.matrix.launcher import LEASE_S
 from tests.matrix.points import Course, Who
 

@@ -18,7 +18,7 @@ from quorate.cluster.engine.life.fast_path_events import Ending as RunEnding
 from quorate.consensus import Outcome
 from quorate.executor import Guarantee
 from quorate.executor.checks import Answer
-from tests.claims.judges import Violation
+from tests.claims.checkers import Violation
 from tests.claims.kafka import Stored
 from tests.claims.node import SimNode
 from tests.claims.plan import FATES, FAULT_MIXES, FaultKind, Plan

@@ -10,9 +10,9 @@ import pytest
 
 from quorate.executor import Guarantee
 from tests.matrix import results
+from tests.matrix.breakpoints import NODE, BreakpointServer, report
 from tests.matrix.cells import Cell, End, Ending, Fault, cells, why_inapplicable, why_not_allowed
 from tests.matrix.chosen import AT, FEW, few, many
-from tests.matrix.desk import NODE, BreakpointServer, report
 from tests.matrix.hooks import HOOKS, READ, REPORTED, find
 from tests.matrix.points import BY_NAME, POINTS
 from tests.matrix.results import Result

@@ -29,7 +29,7 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.pools.sizing import IO_PROCESSES_MAX
 from quorate.executor.task import Form, Lane, Task
-from tests.lanes.books import SentBatch, TaskAccounting, Violation
+from tests.lanes.accounting import SentBatch, TaskAccounting, Violation
 from tests.lanes.world import SILENT_S, World
 
 REPAIR_S = 1.0  # time to notice (50 ms), start a process (120 ms) and wait out a backoff
