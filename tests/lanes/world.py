@@ -21,7 +21,7 @@ from quorate.executor.task import Lane, Limits, Sample, Status, Task
 from tests.lanes.plan import Fault, Plan, Stream
 from tests.lanes.runner import Run, SimulatedRunner
 
-upkeep.STARTUP_S_MAX = SILENT_S = 30.0  # instead of five minutes, of which four and a half would show nothing
+upkeep.STARTUP_S_MAX = SILENT_S = 30.0  # shortened from five minutes
 POLL_S = 0.05
 BEAT_S = 0.5
 GAUGE_S = 1.0
