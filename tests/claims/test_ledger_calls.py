@@ -1,4 +1,4 @@
-"""Tests of `LedgerCalls`, which batches the core's instructions into ledger calls and retries until each is answered."""
+"""Tests of `LedgerCalls`, which batches the core's ledger calls and retries each until it is answered."""
 
 from __future__ import annotations
 

@@ -172,7 +172,7 @@ def _rule(faults: Sequence[Fault], sender: int, receiver: int) -> Rule:
 
 @dataclass(slots=True, kw_only=True)
 class FaultDriver:
-    """Applies a plan. `addresses` parallels `nodes`, `leader()` returns an index or None, and `log` records the faults."""
+    """Applies a plan. `addresses` parallels `nodes`, `leader()` returns an index or None; `log` lists faults."""
 
     nodes: Sequence[Node]
     addresses: Sequence[str]
