@@ -9,8 +9,11 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import threading
 from collections.abc import Callable, Sequence
 from typing import NoReturn
+
+_HANDLED = (signal.SIGINT, signal.SIGTERM, signal.SIGALRM, signal.SIGUSR1)  # the signals that a worker handles
 
 
 class ForkGuard:
@@ -20,18 +23,32 @@ class ForkGuard:
         self.is_child = False
         self.on_fork = [on_fork]
         self._sockets = sockets
-        os.register_at_fork(after_in_child=self._after_fork)
+        self._forking = threading.local()
+        os.register_at_fork(before=self._block, after_in_parent=self._unblock, after_in_child=self._after_fork)
 
     def exit_child(self) -> NoReturn:
         """Exit the child process after the handler has returned in it."""
         os._exit(0)
 
+    def _block(self) -> None:
+        """Hold signals back until the child has its default handlers. The worker's handlers would swallow them."""
+        self._forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED)
+
+    def _unblock(self) -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, self._forking.mask)
+
     def _after_fork(self) -> None:
+        try:
+            if not self.is_child:  # a child's own children inherit whatever it has set up
+                self._detach()
+        finally:
+            self._unblock()
+
+    def _detach(self) -> None:
         self.is_child = True
         for each in self._sockets:
             os.close(each.detach())
-        for number in (signal.SIGTERM, signal.SIGALRM, signal.SIGUSR1):
-            signal.signal(number, signal.SIG_DFL)
-        signal.signal(signal.SIGINT, signal.default_int_handler)
+        for number in _HANDLED:
+            signal.signal(number, signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL)
         for call in self.on_fork:
             call()

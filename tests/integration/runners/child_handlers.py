@@ -9,6 +9,7 @@ import hashlib
 import logging
 import multiprocessing
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -288,6 +289,22 @@ async def async_fork(path: str, end: str) -> str:
 def pool(method: str) -> list[int]:
     with multiprocessing.get_context(method).Pool(2) as workers:
         return workers.map(abs, [-1, -2, -3])
+
+
+@handler
+def terminate_children(count: int) -> list[int]:
+    """Send SIGTERM to each child right after the fork, and return their exit codes."""
+    codes = []
+    for _ in range(count):
+        pid = os.fork()
+        if pid == 0:
+            time.sleep(5)
+            os._exit(0)
+        os.kill(pid, signal.SIGTERM)
+        codes.append(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+        if codes[-1] == 0:
+            break
+    return codes
 
 
 # Output

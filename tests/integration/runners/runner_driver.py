@@ -5,10 +5,12 @@ from __future__ import annotations
 import mmap
 import os
 import select
+import signal
 import socket
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +52,7 @@ class Runner:
             pass_fds=fds,
             stderr=subprocess.PIPE,
             env={**os.environ, "PYTHONPATH": path},
+            start_new_session=True,
         )
         data.close()
         control.close()
@@ -151,9 +154,10 @@ class Runner:
         return self.process.wait(DEADLINE_S)
 
     def close(self) -> str:
-        """Kill the process, and return what it wrote to its real stderr."""
+        """Kill the process and its children, which keep stderr open, and return what it wrote to its real stderr."""
         if self._errors is None:
-            self.process.kill()
+            with suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
             self._errors = self.process.communicate()[1].decode()
             self.data.close()
             self.control.close()

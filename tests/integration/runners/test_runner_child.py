@@ -212,6 +212,11 @@ def test_a_handler_may_use_processes_of_its_own(runner: Runner, method: str) -> 
     assert runner.outcome(runner.run("noop"))[0] == "done"
 
 
+def test_a_forked_child_does_not_lose_a_signal_that_arrives_before_it_runs(runner: Runner) -> None:
+    """`multiprocessing.Pool` terminates its processes this way, and waits forever for one that survives."""
+    assert decode_value(runner.outcome(runner.run("terminate_children", 20))[1]) == [-signal.SIGTERM] * 20
+
+
 def test_a_busy_worker_exits_when_its_node_is_gone(runner: Runner, tmp_path: Path) -> None:
     runner.run("spin", str(tmp_path / "started"))
     await_file(tmp_path / "started")
