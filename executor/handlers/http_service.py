@@ -32,7 +32,7 @@ import re
 import ssl
 import time
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, date
 from decimal import Decimal
 from email.utils import parsedate_to_datetime
 from typing import Any
@@ -205,7 +205,7 @@ def _encode_body(args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
 
 
 def _json_default(value: object) -> str:
-    if isinstance(value, datetime):
+    if isinstance(value, date):  # includes datetime
         return value.isoformat()
     if isinstance(value, Decimal | UUID):
         return str(value)

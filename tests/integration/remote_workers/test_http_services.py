@@ -14,7 +14,7 @@ import pytest
 
 from quorate.executor import HandlerLoadError, Outcome, Status, decide, decode_value, fault_of, of_services
 from quorate.executor.handlers.http_service import load_services
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
@@ -101,6 +101,7 @@ def test_positional_arguments_form_the_body(harness: ExecutorHarness, service: S
     assert harness.value("charge", {"a": [1, None]}) == {"a": [1, None]}
     moment = datetime(2026, 1, 2, tzinfo=UTC)
     assert harness.value("charge", 1, moment) == [1, "2026-01-02T00:00:00+00:00"]
+    assert harness.value("charge", 1, moment.date()) == [1, "2026-01-02"]
     assert harness.value("charge") == {}
 
 
