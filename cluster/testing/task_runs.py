@@ -29,7 +29,7 @@ NOTHING_RUNS = (
     "run(key) on the test client before you wait, or create the client with at_once=True"
 )
 
-Result = TypeVar("Answer")
+Result = TypeVar("Result")
 Steps = Generator[Task | list[Task] | float, list[Outcome] | None, Result]  # yields what to run, or seconds to sleep
 
 _log = logging.getLogger(__name__)
