@@ -11,7 +11,7 @@ import pytest
 from quorate.executor import Form, Limits
 from tests.integration.key_service.raw_peer import Loop
 from tests.integration.runners.runner_driver import Runner
-from tests.integration.standalone_executor.executor_desk import HANDLERS, ExecutorHarness
+from tests.integration.standalone_executor.executor_harness import HANDLERS, ExecutorHarness
 
 RUNNERS = Path(__file__).with_name("runners")
 

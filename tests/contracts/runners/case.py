@@ -10,15 +10,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.contracts.runners.desk import Desk
+from tests.contracts.runners.harness import RunnerHarness
 
-Proof = Callable[[Desk, Path], None]  # the folder is the case's own
+Proof = Callable[[RunnerHarness, Path], None]  # the folder is the case's own
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Case:
     """`says`: the promise, as in the table. `name`: of the function that proves it. `is_slow`: it takes seconds of waiting, so it is played
-    on a desk of its own, beside the others. `only_of`: the one runner that it concerns; "": all."""
+    on a harness of its own, beside the others. `only_of`: the one runner that it concerns; "": all."""
 
     name: str
     says: str

@@ -173,9 +173,15 @@ func speak(_ context.Context, task *worker.Task) (any, error) {
 
 func burn(_ context.Context, task *worker.Task) (any, error) {
 	ms, err := worker.Argument[int](task, 0, "for_ms")
-	for end := time.Now().Add(time.Duration(ms) * time.Millisecond); time.Now().Before(end); {
+	for end := threadCPU() + time.Duration(ms)*time.Millisecond; threadCPU() < end; {
 	}
 	return nil, err
+}
+
+func threadCPU() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_THREAD, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func nap(_ context.Context, task *worker.Task) (any, error) {

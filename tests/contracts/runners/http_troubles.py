@@ -6,65 +6,65 @@ from pathlib import Path
 
 from quorate.executor import Status
 from tests.contracts.runners.case import case
-from tests.contracts.runners.desk import Desk
+from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.http_runner import HTTP
-from tests.integration.standalone_executor.executor_desk import await_file
+from tests.integration.standalone_executor.executor_harness import await_file
 
 AT_ONCE_S = 3.0  # a thread that heeds nothing is given up after five
 
 
 @case("A service crash is retryable, and tasks resume when the service is back", only_of=HTTP)
-def service_crash(desk: Desk, folder: Path) -> None:
-    _fails_for_now(desk, "crash", "did not answer")
-    assert desk.value("echo", "still here") == "still here"
+def service_crash(harness: RunnerHarness, folder: Path) -> None:
+    _fails_for_now(harness, "crash", "did not answer")
+    assert harness.value("echo", "still here") == "still here"
 
 
 @case("A connection closed without a response is retryable", only_of=HTTP)
-def disconnected(desk: Desk, folder: Path) -> None:
-    _fails_for_now(desk, "hang_up", "did not answer")
+def disconnected(harness: RunnerHarness, folder: Path) -> None:
+    _fails_for_now(harness, "hang_up", "did not answer")
 
 
 @case("A connection closed during the response is retryable", only_of=HTTP)
-def broken_off(desk: Desk, folder: Path) -> None:
-    _fails_for_now(desk, "break_off", "closed the connection in the middle of its response")
+def broken_off(harness: RunnerHarness, folder: Path) -> None:
+    _fails_for_now(harness, "break_off", "closed the connection in the middle of its response")
 
 
 @case("A response that is not valid HTTP is retryable", only_of=HTTP)
-def nonsense(desk: Desk, folder: Path) -> None:
-    _fails_for_now(desk, "babble", "not valid HTTP")
+def nonsense(harness: RunnerHarness, folder: Path) -> None:
+    _fails_for_now(harness, "babble", "not valid HTTP")
 
 
 @case("Lease expiry aborts the request without using an attempt; the service may continue", only_of=HTTP)
-def request_of_a_lease(desk: Desk, folder: Path) -> None:
-    desk.hold(88, for_s=2.0)
-    seq = desk.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
+def request_of_a_lease(harness: RunnerHarness, folder: Path) -> None:
+    harness.hold(88, for_s=2.0)
+    seq = harness.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
     await_file(folder / "started")
-    assert desk.outcome(seq).status is Status.LOST
+    assert harness.outcome(seq).status is Status.LOST
     _goes_on(folder / "started", folder / "go")
-    assert desk.value("echo", "after it") == "after it"
+    assert harness.value("echo", "after it") == "after it"
 
 
 @case("A request times out after `timeout_s` without blocking others; the service may continue", only_of=HTTP)
-def too_slow(desk: Desk, folder: Path) -> None:
-    seq = desk.offer("deaf", str(folder / "started"), str(folder / "go"))
+def too_slow(harness: RunnerHarness, folder: Path) -> None:
+    seq = harness.offer("deaf", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
-    assert desk.value("echo", "beside it") == "beside it"
-    outcome = desk.outcome(seq, timeout_s=AT_ONCE_S)
+    assert harness.value("echo", "beside it") == "beside it"
+    outcome = harness.outcome(seq, timeout_s=AT_ONCE_S)
     assert outcome.status is Status.TIMED_OUT
     assert "longer than its timeout_s of 0.3" in str(outcome.error)
-    assert not desk.is_final("deaf", outcome)
+    assert not harness.is_final("deaf", outcome)
     _goes_on(folder / "started", folder / "go")
 
 
 @case("Cancellation aborts the request immediately; the service may continue", only_of=HTTP)
-def called_off(desk: Desk, folder: Path) -> None:
+def called_off(harness: RunnerHarness, folder: Path) -> None:
     for number in range(3):  # on connections that were used before, too
         started, go = folder / f"started {number}", folder / f"go {number}"
-        seq = desk.offer("wait", str(started), str(go))
+        seq = harness.offer("wait", str(started), str(go))
         await_file(started)
-        assert desk.executor.cancel(seq)
-        assert desk.outcome(seq, timeout_s=AT_ONCE_S).status is Status.CANCELLED
-        assert desk.value("echo", number) == number
+        assert harness.executor.cancel(seq)
+        assert harness.outcome(seq, timeout_s=AT_ONCE_S).status is Status.CANCELLED
+        assert harness.value("echo", number) == number
         _goes_on(started, go)
 
 
@@ -73,9 +73,9 @@ def _goes_on(started: Path, go: Path) -> None:
     await_file(started.with_name(f"{started.name}.ended"))
 
 
-def _fails_for_now(desk: Desk, handler: str, why: str) -> None:
-    outcome = desk.run(handler)
+def _fails_for_now(harness: RunnerHarness, handler: str, why: str) -> None:
+    outcome = harness.run(handler)
     assert outcome.status is Status.FAILED
     assert outcome.error is not None
     assert why in outcome.error
-    assert not desk.is_final(handler, outcome)
+    assert not harness.is_final(handler, outcome)

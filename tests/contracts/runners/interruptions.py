@@ -6,77 +6,77 @@ from pathlib import Path
 
 from quorate.executor import Status
 from tests.contracts.runners.case import case
-from tests.contracts.runners.desk import Desk
-from tests.integration.standalone_executor.executor_desk import await_file
+from tests.contracts.runners.harness import RunnerHarness
+from tests.integration.standalone_executor.executor_harness import await_file
 
 
 @case("Interrupts a blocked handler at its timeout")
-def time_out(desk: Desk, folder: Path) -> None:
-    outcome = desk.run("limited")
+def time_out(harness: RunnerHarness, folder: Path) -> None:
+    outcome = harness.run("limited")
     assert outcome.status is Status.TIMED_OUT
     assert outcome.error is not None
     assert "timeout_s" in outcome.error
-    assert desk.value("echo", "next") == "next"
+    assert harness.value("echo", "next") == "next"
 
 
 @case("Lets an interrupted handler finish its work")
-def last_words(desk: Desk, folder: Path) -> None:
-    assert desk.value("finish") == "finished"
+def last_words(harness: RunnerHarness, folder: Path) -> None:
+    assert harness.value("finish") == "finished"
 
 
 @case("Ends a hung task while other tasks continue", is_slow=True)
-def hang(desk: Desk, folder: Path) -> None:
-    seq = desk.offer("deaf", str(folder / "started"), str(folder / "go"))
+def hang(harness: RunnerHarness, folder: Path) -> None:
+    seq = harness.offer("deaf", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
-    assert desk.value("echo", "beside it") == "beside it"
-    assert desk.outcome(seq).status is Status.TIMED_OUT
-    assert desk.value("echo", "after it") == "after it"
+    assert harness.value("echo", "beside it") == "beside it"
+    assert harness.outcome(seq).status is Status.TIMED_OUT
+    assert harness.value("echo", "after it") == "after it"
 
 
 @case("Ignores a late result from a timed-out task", is_slow=True)
-def late_answer(desk: Desk, folder: Path) -> None:
-    seq = desk.offer("deaf", str(folder / "started"), str(folder / "go"))
-    assert desk.outcome(seq).status is Status.TIMED_OUT
+def late_answer(harness: RunnerHarness, folder: Path) -> None:
+    seq = harness.offer("deaf", str(folder / "started"), str(folder / "go"))
+    assert harness.outcome(seq).status is Status.TIMED_OUT
     (folder / "go").touch()
     await_file(folder / "started.ended")
-    assert desk.value("echo", "after it") == "after it"
-    assert desk.outcome(seq).status is Status.TIMED_OUT
-    assert desk.doubled == []
+    assert harness.value("echo", "after it") == "after it"
+    assert harness.outcome(seq).status is Status.TIMED_OUT
+    assert harness.doubled == []
 
 
 @case("Cancels a running task")
-def cancel(desk: Desk, folder: Path) -> None:
-    seq = desk.offer("wait", str(folder / "started"), str(folder / "go"))
+def cancel(harness: RunnerHarness, folder: Path) -> None:
+    seq = harness.offer("wait", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
-    assert desk.executor.cancel(seq)
-    assert desk.outcome(seq).status is Status.CANCELLED
+    assert harness.executor.cancel(seq)
+    assert harness.outcome(seq).status is Status.CANCELLED
 
 
 @case("Cancels a queued task before it starts")
-def cancel_waiting(desk: Desk, folder: Path) -> None:
+def cancel_waiting(harness: RunnerHarness, folder: Path) -> None:
     go = folder / "go"
-    running = [desk.offer("alone", str(folder / f"started {n}"), str(go)) for n in range(3)]
+    running = [harness.offer("alone", str(folder / f"started {n}"), str(go)) for n in range(3)]
     await_file(folder / "started 0")
-    assert desk.executor.cancel(running[2])
-    assert desk.outcome(running[2]).status is Status.CANCELLED
+    assert harness.executor.cancel(running[2])
+    assert harness.outcome(running[2]).status is Status.CANCELLED
     go.touch()
-    assert [desk.outcome(seq).status for seq in running[:2]] == [Status.DONE, Status.DONE]
+    assert [harness.outcome(seq).status for seq in running[:2]] == [Status.DONE, Status.DONE]
     assert not (folder / "started 2").exists()
 
 
 @case("Can kill a task that ignores cancellation")
-def cancel_deaf(desk: Desk, folder: Path) -> None:
-    seq = desk.offer("stubborn", str(folder / "started"), str(folder / "go"))
+def cancel_deaf(harness: RunnerHarness, folder: Path) -> None:
+    seq = harness.offer("stubborn", str(folder / "started"), str(folder / "go"))
     await_file(folder / "started")
-    assert desk.executor.cancel(seq, kill_after_s=0.2)
-    assert desk.outcome(seq).status is Status.CANCELLED
-    assert desk.value("echo", "after it") == "after it"
+    assert harness.executor.cancel(seq, kill_after_s=0.2)
+    assert harness.outcome(seq).status is Status.CANCELLED
+    assert harness.value("echo", "after it") == "after it"
 
 
 @case("Sets the context's cancellation flag")
-def cancelled_flag(desk: Desk, folder: Path) -> None:
-    seq = desk.offer("look_up", str(folder / "started"))
+def cancelled_flag(harness: RunnerHarness, folder: Path) -> None:
+    seq = harness.offer("look_up", str(folder / "started"))
     await_file(folder / "started")
-    assert desk.executor.cancel(seq)
-    desk.outcome(seq)
+    assert harness.executor.cancel(seq)
+    harness.outcome(seq)
     await_file(folder / "started.stopped")

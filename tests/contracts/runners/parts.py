@@ -9,7 +9,7 @@ from pathlib import Path
 from quorate.executor import Form, Source
 from tests.contracts.runners import case, endings, http_troubles, interruptions, service, values
 from tests.contracts.runners.compiled import c_source, java_source
-from tests.contracts.runners.desk import Desk
+from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.http_runner import HTTP, http_service
 from tests.contracts.runners.remote import go_worker, java_worker, python_worker, remote
 from tests.contracts.runners.runner import Runner
@@ -19,16 +19,16 @@ PARTS = (values, endings, interruptions, service, http_troubles)
 CASES = {name: each for part in PARTS for name, each in case.CASES.items() if each.proof.__module__ == part.__name__}
 
 
-def local(make_source: Callable[[], Source]) -> Callable[[Path], AbstractContextManager[Desk]]:
+def local(make_source: Callable[[], Source]) -> Callable[[Path], AbstractContextManager[RunnerHarness]]:
     """Runners that the executor starts itself, with the handlers of this source."""
 
     @contextmanager
-    def start(folder: Path) -> Iterator[Desk]:
-        desk = Desk(make_source())
+    def start(folder: Path) -> Iterator[RunnerHarness]:
+        harness = RunnerHarness(make_source())
         try:
-            yield desk
+            yield harness
         finally:
-            desk.executor.stop(0.0)
+            harness.executor.stop(0.0)
 
     return start
 

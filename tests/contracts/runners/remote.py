@@ -1,4 +1,4 @@
-"""Runners that come by themselves: workers in Python, Java and Go, each a program of its own that connects to the desk's executor.
+"""Runners that come by themselves: workers in Python, Java and Go, each a program of its own that connects to the harness's executor.
 
 A worker that dies is started again, as whatever looks after services does.
 """
@@ -24,8 +24,8 @@ from bench.harness.compilers import CompilerMissing, compiled_java
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor.languages.java import API_JAR
 from quorate.executor.rpc import Access
-from tests.contracts.runners.desk import Desk
-from tests.integration.standalone_executor.executor_desk import await_that
+from tests.contracts.runners.harness import RunnerHarness
+from tests.integration.standalone_executor.executor_harness import await_that
 
 ROOT = Path(__file__).parents[3]
 HERE = Path(__file__).parent
@@ -41,11 +41,11 @@ _BUILDING = threading.Lock()
 Command = Sequence[object]
 
 
-def remote(command: Callable[[], Command]) -> Callable[[Path], AbstractContextManager[Desk]]:
-    """A desk with one worker, which shows a certificate. `command`: how it is started, with NODE for the node's address."""
+def remote(command: Callable[[], Command]) -> Callable[[Path], AbstractContextManager[RunnerHarness]]:
+    """A harness with one worker, which shows a certificate. `command`: how it is started, with NODE for the node's address."""
 
     @contextmanager
-    def start(folder: Path) -> Iterator[Desk]:
+    def start(folder: Path) -> Iterator[RunnerHarness]:
         begin = list(map(str, command()))
         make_authority(folder)
         make_node_certificate(folder, NODE)
@@ -58,15 +58,15 @@ def remote(command: Callable[[], Command]) -> Callable[[Path], AbstractContextMa
             "QUORATE_WORKERS_KEY": str(worker.key),
             "QUORATE_WORKERS_SLOTS": SLOTS,
         }
-        desk = Desk()
+        harness = RunnerHarness()
         try:
-            address = f"127.0.0.1:{desk.executor.listen('127.0.0.1:0', access, return_s=RETURN_S)}"
+            address = f"127.0.0.1:{harness.executor.listen('127.0.0.1:0', access, return_s=RETURN_S)}"
             program = [part.replace("NODE", address) for part in begin]
             with kept_alive(program, folder / "worker.log", environment=shows):
-                await_that(lambda: "echo" in desk.executor.handlers, "the worker did not come")
-                yield desk
+                await_that(lambda: "echo" in harness.executor.handlers, "the worker did not come")
+                yield harness
         finally:
-            desk.executor.stop(0.0)
+            harness.executor.stop(0.0)
 
     return start
 

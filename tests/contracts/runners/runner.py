@@ -8,16 +8,21 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.contracts.runners.desk import Desk
+from tests.contracts.runners.harness import RunnerHarness
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Runner:
-    """`name`: as in the table. `start`: a desk whose executor has the contract's handlers in such runners; the folder is its own. It calls
-    pytest.skip when the machine lacks a part. `excused`: cases that make no sense for it, each with the reason. `is_slow`: it is fetched
-    and compiled for minutes on a fresh machine, and played by `make contract` and `make test-long` only."""
+    """One kind of runner that the contract is tested on.
+
+    Attributes:
+        name: Its column in the table of runner behavior.
+        start: Starts an executor with the contract's handlers, in its own folder. Skips if the machine lacks a part.
+        excused: The cases that do not apply, each with the reason.
+        is_slow: Whether its tests are marked `slow`, because a fresh machine first downloads and compiles it.
+    """
 
     name: str
-    start: Callable[[Path], AbstractContextManager[Desk]]
+    start: Callable[[Path], AbstractContextManager[RunnerHarness]]
     excused: Mapping[str, str] = field(default_factory=dict)
     is_slow: bool = False

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.contracts.runners.case import Case
-from tests.contracts.runners.desk import Desk
+from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.parts import CASES, RUNNERS
 from tests.contracts.runners.runner import Runner
 
@@ -30,12 +30,12 @@ Verdicts = Mapping[str, BaseException | None]
 
 
 @pytest.fixture(scope="module")
-def desk_of(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Runner], Desk]]:
+def harness_of(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[Runner], RunnerHarness]]:
     """One for all quick cases of a runner, until another runner's turn comes."""
-    started: dict[str, Desk] = {}
+    started: dict[str, RunnerHarness] = {}
     with ExitStack() as stack:
 
-        def get(runner: Runner) -> Desk:
+        def get(runner: Runner) -> RunnerHarness:
             if runner.name not in started:
                 stack.close()
                 started.clear()
@@ -67,18 +67,18 @@ def verdicts(
 
 
 def _play(runner: Runner, cases: Sequence[Case], folder: Path) -> Verdicts:
-    with runner.start(folder) as desk, ThreadPoolExecutor(len(cases)) as pool:
-        played = {case.name: pool.submit(case.proof, desk, _folder(folder, case)) for case in cases}
+    with runner.start(folder) as harness, ThreadPoolExecutor(len(cases)) as pool:
+        played = {case.name: pool.submit(case.proof, harness, _folder(folder, case)) for case in cases}
         return {name: future.exception() for name, future in played.items()}
 
 
 @pytest.mark.parametrize(("runner", "case"), QUICK)
 def test_contract(
-    verdicts: object, desk_of: Callable[[Runner], Desk], runner: Runner, case: Case, tmp_path: Path
+    verdicts: object, harness_of: Callable[[Runner], RunnerHarness], runner: Runner, case: Case, tmp_path: Path
 ) -> None:
-    desk = desk_of(runner)
-    case.proof(desk, tmp_path)
-    assert desk.doubled == []
+    harness = harness_of(runner)
+    case.proof(harness, tmp_path)
+    assert harness.doubled == []
 
 
 @pytest.mark.parametrize(("runner", "slow"), SLOW)

@@ -24,7 +24,7 @@ def test_every_excuse_is_for_a_case_that_exists_and_gives_a_reason() -> None:
 
 
 def test_what_is_broken_or_was_not_played_is_shown() -> None:
-    case = Case(name="one", says="it counts", proof=lambda desk, folder: None)
+    case = Case(name="one", says="it counts", proof=lambda harness, folder: None)
     runners = [
         Runner(name=name, start=lambda folder: pytest.fail("not started here"), excused=excused)
         for name, excused in (("a", {}), ("b", {}), ("c", {}), ("d", {"one": "it cannot count"}))

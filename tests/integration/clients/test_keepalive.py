@@ -19,7 +19,7 @@ from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.executor.remote_workers.keepalive import PING_EVERY_MS
 from quorate.executor.rpc import RemoteWorker, remote_worker
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
 

@@ -12,4 +12,5 @@ from quorate.executor import Context, handler
 def note(file: str, work_s: float, context: Context) -> None:
     with Path(file).open("a") as runs:
         runs.write(f"{time.time()} {context.key} {context.attempt}\n")
-    time.sleep(work_s)
+    if work_s:  # even a sleep of zero gives up the core, which takes milliseconds on a busy machine
+        time.sleep(work_s)

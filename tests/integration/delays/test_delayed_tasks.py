@@ -15,6 +15,7 @@ import pytest
 from quorate.cluster.client.client import Client, TaskHandle
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.kafka.queries.lag import LagReader
+from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, TaskDead
 from quorate.cluster.values.log.topics import delay_group, delay_topic
@@ -63,6 +64,14 @@ def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Cl
     made.cluster.down()
 
 
+@pytest.fixture
+def three_nodes(tmp_path: Path, kafka: str) -> Iterator[ClusterHarness]:
+    made = ClusterHarness(tmp_path, kafka, nodes=3)
+    yield made
+    made.client.close()
+    made.cluster.down()
+
+
 @pytest.mark.parametrize("when_due", ["run", "requeue"])
 def test_a_delayed_task_runs_once_and_not_early(harness: ClusterHarness, when_due: str) -> None:
     file = str(harness.file)
@@ -90,8 +99,13 @@ def test_the_status_of_a_delayed_task_has_its_due_time_and_mode(harness: Cluster
 
 
 def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(harness: ClusterHarness) -> None:
-    # Given: some seconds of work, which cannot start before both delayed tasks are due
+    # Given: some seconds of work in one partition, which cannot start before both delayed tasks are due. Across
+    # partitions, the order is only approximate.
     file = str(harness.file)
+    first = harness.client.submit("note", file, 0)
+    harness.begun(
+        first, *harness.client.submit_many("note", [(file, 0)] * (TASKS_TOGETHER - first.key % TASKS_TOGETHER))
+    )
     harness.client.pause("handler:note")
     waiting = harness.client.submit_many("note", [(file, 0.02)] * 250)
     # When
@@ -163,31 +177,29 @@ def test_invalid_delay_options_are_refused(harness: ClusterHarness) -> None:
 
 
 @pytest.mark.parametrize("count", [300, pytest.param(200_000, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
-def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(tmp_path: Path, kafka: str, count: int) -> None:
+def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_nodes: ClusterHarness, count: int) -> None:
     # Given tasks that pass through the shortest tier and become due over several seconds
-    crossed = ClusterHarness(tmp_path, kafka, nodes=3)
     spread_s = max(4.0, count / 5_000)
     first_s = time.time() + 15.0 + 2 * spread_s
     due_s = [first_s + spread_s * number / count for number in range(count)]
     tasks = [
         replace(
-            new_task("note", (str(crossed.file), 0), when_due=("run", "requeue")[number % 2]), at_ms=int(at_s * 1000)
+            new_task("note", (str(three_nodes.file), 0), when_due=("run", "requeue")[number % 2]),
+            at_ms=int(at_s * 1000),
         )
         for number, at_s in enumerate(due_s)
     ]
-    answers = crossed.client.submit_tasks(tasks)
+    answers = three_nodes.client.submit_tasks(tasks)
     assert all(answer.error is None for answer in answers)
     # When: one node dies while they wait, another when half of them are due
-    crossed.cluster.kill("node1")
-    crossed.cluster.start_node("node1")
+    three_nodes.cluster.kill("node1")
+    three_nodes.cluster.start_node("node1")
     time.sleep(max(0.0, due_s[count // 2] - time.time()))
-    crossed.cluster.kill("node2")
-    crossed.cluster.start_node("node2")
+    three_nodes.cluster.kill("node2")
+    three_nodes.cluster.start_node("node2")
     # Then
-    crossed.client.wait([answer.key for answer in answers], WITHIN_S + count / 500)
-    runs = crossed.runs()
+    three_nodes.client.wait([answer.key for answer in answers], WITHIN_S + count / 500)
+    runs = three_nodes.runs()
     early = [answer.key for answer, task in zip(answers, tasks, strict=True) if runs[answer.key][0] < task.at_ms / 1000]
     assert early == []
     assert len(runs) == count
-    crossed.client.close()
-    crossed.cluster.down()

@@ -101,13 +101,15 @@ def kill_leaders(harness: ClusterHarness, name: str, *, kills: int, firings: int
     """Kill and restart each leader as soon as it has fired, until there were enough kills and firings."""
     killed = fired = 0
     while killed < kills or fired < firings:
-        until(lambda seen=fired: harness.look(name).fired > seen, "somebody fires")  # type: ignore[misc]
+        until(lambda seen=fired: harness.look(name).fired > seen, "the schedule fires")  # type: ignore[misc]
         leader = harness.leader()
         if leader:
             fired = harness.look(name).fired
             harness.cluster.kill(leader)
             harness.cluster.start_node(leader)
             killed += 1
+            # A task that is in flight during several deaths in a row would be dead-lettered as their cause.
+            until(lambda seen=fired: len(harness.runs(name)) >= seen, "the earlier firings have run")
 
 
 def test_no_firing_is_lost_or_duplicated_while_leaders_are_killed(harness: ClusterHarness) -> None:

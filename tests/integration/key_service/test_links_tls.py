@@ -251,14 +251,16 @@ def test_renewed_certificates_replace_expired_ones_without_a_restart(
         for node in (lesser, greater):
             make_node_certificate(tmp_path, node, days=days, overwrite=overwrite)
 
-    def fast() -> float:
-        return 20 * time.monotonic()
+    ahead_s = [0.0]
+
+    def clock() -> float:
+        return time.monotonic() + ahead_s[0]
 
     # Given
     lesser, greater = ordered_addresses()
-    make(2 / 86_400)
-    caller = loop.add(greater, SocketLinks(greater, cluster=CLUSTER, tls=files(tmp_path, greater), clock=fast))
-    loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER, tls=files(tmp_path, lesser), clock=fast))
+    make(4 / 86_400)
+    caller = loop.add(greater, SocketLinks(greater, cluster=CLUSTER, tls=files(tmp_path, greater), clock=clock))
+    loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER, tls=files(tmp_path, lesser), clock=clock))
     caller.dial(lesser)
     loop.until(lambda: loop.events[greater] == [Connected(lesser)])
     assert caplog.text.count("certificate_expires_soon") == 2
@@ -270,6 +272,7 @@ def test_renewed_certificates_replace_expired_ones_without_a_restart(
     loop.until(lambda: "certificate has expired" in caplog.text)
     # Then
     make(90.0, overwrite=True)
+    ahead_s[0] += CHECK_EVERY_S
     loop.until(lambda: loop.events[greater][-1] == Connected(lesser))
     assert caplog.text.count("certificate_renewed") == 2
 

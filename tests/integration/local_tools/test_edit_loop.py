@@ -18,7 +18,7 @@ from quorate import Client, Executor, TaskDead
 from quorate.cluster.cli.outcome import EXIT_FAILED
 from quorate.cluster.local.cluster_file import api_addresses
 from quorate.executor.engine.source_versions import RUNS
-from tests.integration.standalone_executor.executor_desk import await_that
+from tests.integration.standalone_executor.executor_harness import await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 

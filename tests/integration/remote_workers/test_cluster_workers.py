@@ -21,7 +21,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.code.absent_handlers import FILE_NAME
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
-from tests.integration.standalone_executor.executor_desk import await_that
+from tests.integration.standalone_executor.executor_harness import await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

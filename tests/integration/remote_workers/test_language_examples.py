@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.contracts.runners.harness import ExecutorHarness
 
 from bench.harness.compilers import CompilerMissing, compiled_c
 from quorate.executor import Status, of_jars
 from quorate.executor.languages.java import API_JAR
+from tests.contracts.runners.harness import RunnerHarness
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -65,7 +65,7 @@ def test_the_shipped_jar_matches_a_fresh_maven_build(built: Path) -> None:
 def test_a_java_handler_uses_lucene_from_beside_its_jar(built: Path) -> None:
     if importlib.util.find_spec("jpype") is None:
         pytest.skip("no JPype1: pip install '.[java]'")
-    harness = ExecutorHarness(of_jars([str(built / "rank/target/rank.jar")]))
+    harness = RunnerHarness(of_jars([str(built / "rank/target/rank.jar")]))
     try:
         texts = ["a cat", "my parcel is late", "parcels that are late, late, late", "late in the evening"]
         ranked = harness.value("rank", "late parcels", texts)
@@ -77,12 +77,12 @@ def test_a_java_handler_uses_lucene_from_beside_its_jar(built: Path) -> None:
 
 
 @pytest.fixture(scope="module")
-def packing() -> Iterator[ExecutorHarness]:
+def packing() -> Iterator[RunnerHarness]:
     try:
         source = compiled_c(ROOT / "examples" / "c" / "pack.c", "-lz")
     except CompilerMissing as missing:
         pytest.skip(str(missing))
-    harness = ExecutorHarness(source)
+    harness = RunnerHarness(source)
     yield harness
     harness.executor.stop(0.0)
 
@@ -91,7 +91,7 @@ def test_a_library_built_for_abi_1_still_runs(tmp_path: Path) -> None:
     """Version 1 of the header had a shorter context, without the trace."""
     (tmp_path / "old.c").write_text(OLD_LIBRARY)
     try:
-        harness = ExecutorHarness(compiled_c(tmp_path / "old.c"))
+        harness = RunnerHarness(compiled_c(tmp_path / "old.c"))
     except CompilerMissing as missing:
         pytest.skip(str(missing))
     try:
@@ -100,7 +100,7 @@ def test_a_library_built_for_abi_1_still_runs(tmp_path: Path) -> None:
         harness.executor.stop(0.0)
 
 
-def test_a_c_handler_uses_zlib(packing: ExecutorHarness) -> None:
+def test_a_c_handler_uses_zlib(packing: RunnerHarness) -> None:
     data = b"what repeats, repeats, repeats " * 1_000
     for packed in (packing.value("pack", data), packing.value("pack", data=data, level=9)):
         assert zlib.decompress(packed) == data

@@ -13,7 +13,7 @@ from quorate.executor import ExecutorError, Lane, Status
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.rpc import Access
 from tests.integration.remote_workers.raw_worker import RawWorker
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 

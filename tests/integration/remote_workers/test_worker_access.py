@@ -14,7 +14,7 @@ import pytest
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor import ExecutorError, Status
 from quorate.executor.rpc import Access, RemoteWorker
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 

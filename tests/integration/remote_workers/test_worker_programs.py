@@ -15,7 +15,7 @@ import pytest
 
 from quorate.executor import Status
 from tests.contracts.runners.remote import BUILD_S, Command, go_worker, java_worker, python_worker
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
 # The first build downloads many dependencies.
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]

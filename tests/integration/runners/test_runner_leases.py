@@ -86,10 +86,11 @@ def test_a_worker_exits_before_the_lease_of_its_task_expires(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
-    number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=SOON_S)
-    hour_s = time.monotonic() + SOON_S
+    number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
+    expiry_s = time.monotonic() + SOON_S
+    runner.table.hold(LEASE, expiry_s)
     assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
-    assert time.monotonic() < hour_s
+    assert time.monotonic() < expiry_s
     assert runner.table.was_killed_for_lease
     assert [each for each, _ in runner.table.running()] == [number]
     assert number not in runner.ended
@@ -108,11 +109,12 @@ def test_a_worker_exits_when_the_lease_is_replaced(
 def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runner: Start, tmp_path: Path) -> None:
     """The sockets are full, so any thread that writes to the node blocks."""
     runner = start_runner(Form.THREADS, slots=8)
-    hour_s = time.monotonic() + SOON_S + 2
-    begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=SOON_S + 2)
+    begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
+    expiry_s = time.monotonic() + SOON_S + 2
+    runner.table.hold(LEASE, expiry_s)
     runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of output each
     assert runner.process.wait(20) == LEASE_EXPIRED_EXIT_CODE
-    assert time.monotonic() < hour_s
+    assert time.monotonic() < expiry_s
 
 
 @pytest.mark.parametrize(("form", "prefix"), WAYS)
@@ -136,9 +138,9 @@ def test_a_task_keeps_running_while_its_lease_is_renewed(
 ) -> None:
     runner = start_runner(form)
     number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=SOON_S)
-    first_hour_s = time.monotonic() + SOON_S
+    first_expiry_s = time.monotonic() + SOON_S
     runner.table.hold(LEASE, time.monotonic() + FAR_S)
-    live_until(runner, first_hour_s)
+    live_until(runner, first_expiry_s)
     (tmp_path / "end").touch()
     assert runner.outcome(number)[0] == "done"
 

@@ -18,7 +18,7 @@ from tests.contracts.runners.compiled import java_source
 from tests.integration.nodes.test_node_start import QUORATE
 from tests.integration.runners import hungry_handlers
 from tests.integration.runners.hungry_handlers import devour, devour_in_subprocess, reserve, share_with_forks
-from tests.integration.standalone_executor.executor_desk import await_file
+from tests.integration.standalone_executor.executor_harness import await_file
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

@@ -16,7 +16,7 @@ from quorate.executor.retries import is_shared
 from quorate.executor.rpc import RemoteWorker
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
-from tests.integration.standalone_executor.executor_desk import WAIT_S, ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

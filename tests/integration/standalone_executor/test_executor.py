@@ -24,7 +24,7 @@ from quorate.executor import (
     owner_thread,
 )
 from quorate.executor.encoding.payload import lost_value
-from tests.integration.standalone_executor.executor_desk import WAIT_S, ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file, await_that
 
 pytestmark = pytest.mark.integration
 

@@ -20,7 +20,7 @@ from quorate.executor import (
     Task,
     encode_arguments,
 )
-from tests.integration.standalone_executor.executor_desk import WAIT_S, await_file
+from tests.integration.standalone_executor.executor_harness import WAIT_S, await_file
 
 pytestmark = pytest.mark.integration
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from quorate.executor import Executor, Form, Lane, Reason, Status, Task, encode_arguments
-from tests.integration.standalone_executor.executor_desk import (
+from tests.integration.standalone_executor.executor_harness import (
     WAIT_S,
     ExecutorHarness,
     await_file,
@@ -142,18 +143,18 @@ def test_a_worker_is_recycled_after_recycle_after_tasks(make_harness: Make) -> N
     assert one.executor.statistics().died == 0
 
 
-@pytest.mark.slow
 def test_a_runner_that_grows_is_replaced_without_losing_a_task(make_harness: Make) -> None:
     one = make_harness()
     pids: list[int] = []
 
     def is_replaced() -> bool:
-        pids.append(one.value("rich", 60))
-        return len(set(pids)) > 4 and not is_alive(pids[0])
+        pids.append(one.value("rich", 20))
+        time.sleep(0.05)  # bounds the growth between two heartbeats
+        return any("MB" in reason.why for reason in one.executor.reasons()) and not is_alive(pids[0])
 
     await_that(is_replaced, "a process that grows without bound was kept")
     assert one.executor.statistics().died == 0
-    assert any("MB" in reason.why for reason in one.executor.reasons()), one.executor.reasons()
+    assert one.value("rich", 1) != pids[0]
 
 
 def test_a_module_that_breaks_later_is_reloaded_with_backoff_and_a_reason(

@@ -16,7 +16,7 @@ from quorate.executor.labels.labels import Labels
 from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Executor, Outcome, Status, Task, encode_arguments
-from tests.integration.standalone_executor.executor_desk import await_that, kill
+from tests.integration.standalone_executor.executor_harness import await_that, kill
 
 pytestmark = pytest.mark.integration
 

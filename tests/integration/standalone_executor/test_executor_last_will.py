@@ -14,7 +14,13 @@ from pathlib import Path
 import pytest
 
 from quorate.executor.runners.fork_server_client import ForkServerClient
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that, is_alive, kill
+from tests.integration.standalone_executor.executor_harness import (
+    ExecutorHarness,
+    await_file,
+    await_that,
+    is_alive,
+    kill,
+)
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 

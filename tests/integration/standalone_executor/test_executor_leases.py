@@ -11,7 +11,13 @@ import pytest
 
 from quorate.executor import Form, Limits, Status
 from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that, is_alive, kill
+from tests.integration.standalone_executor.executor_harness import (
+    ExecutorHarness,
+    await_file,
+    await_that,
+    is_alive,
+    kill,
+)
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.standalone_executor.executor_desk import WAIT_S, await_that, is_alive
+from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that, is_alive
 
 pytestmark = pytest.mark.integration
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Guarantee, Source, SourceState, Status
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
 pytestmark = pytest.mark.integration
 

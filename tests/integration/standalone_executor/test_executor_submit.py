@@ -28,7 +28,7 @@ from quorate.executor import (
     TaskFailed,
     TaskTimedOut,
 )
-from tests.integration.standalone_executor.executor_desk import WAIT_S, await_file
+from tests.integration.standalone_executor.executor_harness import WAIT_S, await_file
 
 pytestmark = pytest.mark.integration
 

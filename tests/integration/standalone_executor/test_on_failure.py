@@ -13,7 +13,7 @@ import pytest
 
 from quorate.executor import Executor, Outcome, Task, encode_arguments
 from quorate.executor.worker_process.reporting.failure_reports import WAITING_MAX
-from tests.integration.standalone_executor.executor_desk import await_that
+from tests.integration.standalone_executor.executor_harness import await_that
 
 pytestmark = pytest.mark.integration
 

@@ -19,7 +19,7 @@ from quorate.executor import Source, Status
 from quorate.executor.errors import PluginRefused
 from quorate.executor.handlers.source import PATH
 from quorate.executor.plugins.plugin_directory import PluginDirectory
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
 pytestmark = pytest.mark.integration
 

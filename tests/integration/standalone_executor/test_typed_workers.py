@@ -7,7 +7,7 @@ import pytest
 from quorate import Executor, TaskFailed
 from quorate.executor import Status
 from quorate.executor.rpc import RemoteWorker
-from tests.integration.standalone_executor.executor_desk import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 from tests.integration.standalone_executor.typed_handlers import Bill, Order, typed_bill, typed_json, typed_ship
 
 pytestmark = pytest.mark.integration

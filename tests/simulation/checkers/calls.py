@@ -134,9 +134,8 @@ class BlocksOnce:
 
     def __init__(self) -> None:
         self._taken: dict[int, int] = {}  # first key -> end
-        self._last: dict[int, int] = {}  # session -> end of its last block
 
-    def ended(self, record: CallRecord, session: int | None) -> None:
+    def ended(self, record: CallRecord) -> None:
         if record.what != "reserve" or record.outcome is not CallOutcome.COMMITTED:
             return
         block: range = record.answer

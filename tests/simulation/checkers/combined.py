@@ -174,7 +174,7 @@ class Checkers:
         self.calls.ended(record)
         self.answers.ended(record)
         self.reads.ended(record, len(node.ledger.tally.positions), len(node.ledger.executed))
-        self.blocks.ended(record, node.replica.session)
+        self.blocks.ended(record)
 
     # -- the end of the run, after all faults have ended
 

@@ -1,14 +1,14 @@
-"""An executor under contract: the desk of the executor's own tests, that can also ask checks, hold leases and notice a second answer."""
+"""An executor under contract: the harness of the executor's own tests, that can also ask checks, hold leases and notice a second answer."""
 
 from __future__ import annotations
 
 import time
 
 from quorate.executor import CheckResult, GiveUp, Outcome, Source, Task, decide, encode_arguments, fault_of
-from tests.integration.standalone_executor import executor_desk
+from tests.integration.standalone_executor import executor_harness
 
 
-class Desk(executor_desk.ExecutorHarness):
+class RunnerHarness(executor_harness.ExecutorHarness):
     """`doubled`: tasks that got more than one outcome."""
 
     def __init__(self, *sources: Source) -> None:
