@@ -25,7 +25,7 @@ class RunResult:
     violations: dict[str, list[Violation]] = field(init=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "breaches", check_invariants(self.history))
+        object.__setattr__(self, "violations", check_invariants(self.history))
 
     @property
     def has_passed(self) -> bool:

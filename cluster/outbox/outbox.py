@@ -87,7 +87,7 @@ class Outbox:
         unique_for_s: float = UNIQUE_FOR_S,
         guarantee: str = "",
         delay_s: float = 0.0,
-        index: datetime | None = None,
+        at: datetime | None = None,
         when_due: str = "run",
         expires_s: float = 0.0,
         **kwargs: Any,
