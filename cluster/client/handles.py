@@ -216,9 +216,9 @@ class TaskGroup(_Group[TaskHandle]):
     """
 
     def __init__(
-        self, client: BlockingClient, keys: Sequence[int], follower: GroupFollower, run: Callable[..., Any]
+        self, client: BlockingClient, keys: Sequence[int], following: GroupFollower, run: Callable[..., Any]
     ) -> None:
-        super().__init__(keys, follower, lambda key: TaskHandle(client, key))
+        super().__init__(keys, following, lambda key: TaskHandle(client, key))
         self._client, self._run = client, run
 
     def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
@@ -293,9 +293,9 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
     """
 
     def __init__(
-        self, client: AwaitableClient, keys: Sequence[int], follower: GroupFollower, run: Callable[..., Awaitable[Any]]
+        self, client: AwaitableClient, keys: Sequence[int], following: GroupFollower, run: Callable[..., Awaitable[Any]]
     ) -> None:
-        super().__init__(keys, follower, lambda key: AsyncTaskHandle(client, key))
+        super().__init__(keys, following, lambda key: AsyncTaskHandle(client, key))
         self._client, self._run = client, run
 
     async def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:

@@ -49,7 +49,7 @@ THRESHOLDS = (
     (partition, "SAMPLE_BYTES_MIN", 200),
     (partition, "CHECKPOINT_EVERY_S", 0.2),
     (index, "SUSPECTS_MAX", 30),
-    (index, "APPETITE", (2, 16)),
+    (index, "READ_AHEAD", (2, 16)),
     (index, "PROTECTED_S", 0.3),
     (order_upkeep, "SKIP_AFTER_S", 1.0),
 )

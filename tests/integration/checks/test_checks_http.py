@@ -107,7 +107,7 @@ def test_credentials_are_sent_and_never_shown(service: Service, attempt: Start) 
     assert ask(right, task(7)).answer is Answer.DONE
     for check in (right, telling, broken):
         answer, why = ask(check, task(7))
-        assert TOKEN not in why + repr(check) + repr(vars(check).get("_shown"))
+        assert TOKEN not in why + repr(check) + repr(vars(check)["_display_url"])
         assert check is right or answer is Answer.UNKNOWN
 
 
