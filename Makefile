@@ -5,6 +5,9 @@ VENV := .venv
 BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet --timeout 15 --retries 1
 TESTS ?= tests
+PYTEST := $(BIN)/python -m pytest
+# pytest exits with status 5 if TESTS contains no test of the selected kind.
+NONE_IS_FINE = || test $$? = 5
 NO_NETWORK := { echo "Packages could not be installed: check the network or the package index settings, then run make again."; exit 1; }
 
 SEEDS ?= 100
@@ -15,7 +18,7 @@ MINUTES ?= 2
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test test-long check format bench lock clean
+.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test test-long check lint unit format bench lock clean
 
 $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
@@ -29,28 +32,27 @@ demo: $(VENV)/.installed
 	@echo "== demo: three nodes, a broker, the leader killed and started again"
 	@$(BIN)/quorate demo
 
+# The remaining tests use real processes and mostly wait, so four files run at a time. SLOW=1 adds those marked `slow`.
 test: $(VENV)/.installed
+	@$(MAKE) --no-print-directory -j 2 lint docs
+	@$(MAKE) --no-print-directory unit
+	@echo "== integration, chaos and simulation tests"
+	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not unit$(if $(SLOW),, and not slow)" --durations=30 $(TESTS) $(NONE_IS_FINE)
+
+test-long:
+	@$(MAKE) --no-print-directory test SLOW=1
+
+check: lint unit
+
+lint: $(VENV)/.installed
 	@echo "== format, lint, types"
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
 	@$(BIN)/mypy -p quorate -p docs
-	@$(MAKE) --no-print-directory docs
-	@echo "== what only computes, on two cores: units, properties"
-	@$(BIN)/python -m pytest -n 2 -m "unit and not slow" $(TESTS) || test $$? = 5  # 5: TESTS contains no unit tests
-	@echo "== real processes and a real broker, two files at a time; they mostly wait, and leave time for whole clusters in virtual time"
-	@mkdir -p build; nice -n 19 $(BIN)/python -m pytest -p no:cacheprovider --timeout 900 -m "simulation and not slow" $(TESTS) \
-		>build/simulation.log 2>&1 & simulation=$$!; \
-	$(BIN)/python -m pytest -n 2 --dist loadfile -m "not (unit or simulation or slow)" --durations=30 $(TESTS); real=$$?; \
-	wait $$simulation; virtual=$$?; cat build/simulation.log; test $$real = 0 && { test $$virtual = 0 || test $$virtual = 5; }
 
-test-long: $(VENV)/.installed
-	@$(BIN)/python -m pytest $(TESTS)
-
-check: $(VENV)/.installed
-	@$(BIN)/ruff format --check .
-	@$(BIN)/ruff check .
-	@$(BIN)/mypy -p quorate -p docs
-	@$(BIN)/python -m pytest -m unit $(TESTS)
+unit: $(VENV)/.installed
+	@echo "== unit and property tests"
+	@$(PYTEST) -n 2 --dist worksteal -m unit $(TESTS) $(NONE_IS_FINE)
 
 # Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
 coverage: $(VENV)/.installed

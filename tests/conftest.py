@@ -1,4 +1,4 @@
-"""Shared fixtures (brokers and topic names), Hypothesis profiles, and the rule that CI skips nothing.
+"""Shared fixtures (brokers and topic names), the setup of parallel runs, and the rule that CI skips nothing.
 
 A test calls `pytest.skip` if the machine lacks something that it needs. With QUORATE_REQUIRE_ALL=1, every skipped test or
 module fails instead. $QUORATE_KAFKA names a running broker to use instead of starting one.
@@ -7,31 +7,63 @@ module fails instead. $QUORATE_KAFKA names a running broker to use instead of st
 from __future__ import annotations
 
 import os
+import tempfile
 import uuid
 from collections.abc import Generator, Iterator
+from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pytest
 from confluent_kafka.admin import AdminClient
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
+from tests import shared_broker
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
-SHARED_HEAP_MB = 1024  # the clusters of a whole run come and go in one broker, each with some 130 partitions
+BROKER_FOLDER = pytest.StashKey[Path]()
+LONG_TIMEOUT_S = 300  # files with shorter timeouts keep their order, so that a folder can share its fixtures
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
-settings.register_profile("dev", deadline=None, max_examples=50, print_blob=True)
-settings.register_profile("ci", deadline=None, max_examples=200, print_blob=True, derandomize=False)
+UNTIMED = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow], "print_blob": True}
+settings.register_profile("dev", max_examples=50, **UNTIMED)
+settings.register_profile("ci", max_examples=200, derandomize=False, **UNTIMED)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci" if REQUIRE_ALL else "dev"))
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if hasattr(config, "workerinput"):  # a worker of pytest-xdist
+        config.stash[BROKER_FOLDER] = Path(config.workerinput["broker_folder"])
+        # Linux shares the CPU equally among sessions, and every node has its own. In one session, all workers and
+        # their executors together would get no more time than a single node.
+        os.setsid()
+    else:
+        folder = config.stash[BROKER_FOLDER] = Path(tempfile.mkdtemp(prefix="quorate-tests-kafka-"))
+        config.add_cleanup(partial(shared_broker.remove, folder))
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node: Any) -> None:
+    node.workerinput["broker_folder"] = str(node.config.stash[BROKER_FOLDER])
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run the files with the longest timeouts first, so that a parallel run does not end with one busy worker."""
+    longest_s: dict[Path, float] = {}
+    for item in items:
+        marker = item.get_closest_marker("timeout")
+        timeout_s = marker.args[0] if marker else 0
+        longest_s[item.path] = max(longest_s.get(item.path, 0), timeout_s if timeout_s >= LONG_TIMEOUT_S else 0)
+    items.sort(key=lambda item: -longest_s[item.path])
 
 
 @pytest.fixture(scope="session")
 def kafka_parts() -> None:
-    """Kafka's jars and a Java are here. Only their absence may skip: a broker that does not start is a failure."""
+    """Skip if Kafka's jars or Java are not available. A broker that then does not start is a failure."""
     try:
         kafka_jars()
         find_java()
@@ -40,23 +72,17 @@ def kafka_parts() -> None:
 
 
 @pytest.fixture(scope="session")
-def kafka(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """ "host:port" of the broker that all tests of this run share: use `topic_prefix`, do not stop it."""
-    named = os.environ.get("QUORATE_KAFKA")
-    if named:
-        yield named
-        return
+def kafka(request: pytest.FixtureRequest) -> str:
+    """Return the address of the broker that all tests share. Use it with `topic_prefix`, and do not stop it."""
+    if address := os.environ.get("QUORATE_KAFKA"):
+        return address
     request.getfixturevalue("kafka_parts")
-    shared = DevBroker(tmp_path_factory.mktemp("kafka"), heap_mb=SHARED_HEAP_MB)
-    try:
-        yield shared.start()
-    finally:
-        shared.stop()
+    return shared_broker.start_or_attach(request.config.stash[BROKER_FOLDER])
 
 
 @pytest.fixture
 def broker(kafka_parts: None, tmp_path: Path) -> Iterator[DevBroker]:
-    """A started broker of this test alone: it may kill and restart it."""
+    """Start a broker for this test alone, which the test may kill and restart."""
     own = DevBroker(tmp_path / "broker")
     try:
         own.start()
@@ -67,7 +93,7 @@ def broker(kafka_parts: None, tmp_path: Path) -> Iterator[DevBroker]:
 
 @pytest.fixture
 def topic_prefix(request: pytest.FixtureRequest) -> Iterator[str]:
-    """A name that no other test uses for its topics and groups. What the test made of it in the shared broker is deleted after it."""
+    """Yield a unique prefix for topics and groups, and then delete its topics from the shared broker."""
     shared = request.getfixturevalue("kafka") if "kafka" in request.fixturenames else None
     prefix = f"t{uuid.uuid4().hex[:12]}"
     yield prefix

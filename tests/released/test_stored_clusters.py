@@ -7,11 +7,12 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 from datetime import date
 from pathlib import Path
 
 import pytest
+
+from tests.chaos.upgrades.versioned_node import unpack
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -27,8 +28,7 @@ NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-use
 def opened(release: str, stored_at: Path) -> dict:
     """Unpack the three nodes and the broker that `release` stored, start them, and return what they contain."""
     shutil.rmtree(stored_at, ignore_errors=True)
-    with tarfile.open(HERE / f"{release}-cluster.tar.xz") as archive:
-        archive.extractall(stored_at.parent, filter="data")
+    unpack(HERE / f"{release}-cluster.tar.xz", stored_at.parent)
     try:
         done = subprocess.run(
             [*NAMESPACE, sys.executable, str(HERE / "open_cluster.py"), release, str(stored_at)],

@@ -14,10 +14,15 @@ ROOT = Path(__file__).parents[3]
 STOP_S = 60.0
 
 
+def unpack(path: Path, folder: Path) -> None:
+    with tarfile.open(path) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have no filters
+        archive.extractall(folder)
+
+
 def unpack_release(release: str, folder: Path) -> Path:
     """Unpack the source of a release into `folder`, and return the folder."""
-    with tarfile.open(RELEASED / f"{release}-source.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
+    unpack(RELEASED / f"{release}-source.tar.xz", folder)
     return folder
 
 

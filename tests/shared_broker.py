@@ -1,0 +1,40 @@
+"""One Kafka broker for all processes of a test run.
+
+The first process that needs the broker starts it, and the others attach to it. It outlives that process, so the main
+pytest process stops it at the end of the run.
+"""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.file_lock import exclusive_lock
+
+HEAP_MB = 1536  # it holds the topics of several hundred clusters by the end of a run
+LOCK_S = 120.0
+
+
+def start_or_attach(folder: Path) -> str:
+    """Return the address of the broker in `folder`, and start the broker first if it is not running."""
+    with exclusive_lock(folder / "start.lock", LOCK_S):
+        if DevBroker.attach(folder) is None:
+            # In a process of its own, because Python warns about a child that is still running when its parent exits.
+            subprocess.run([sys.executable, "-P", __file__, str(folder)], check=True)
+    broker = DevBroker.attach(folder)
+    assert broker is not None, f"the shared broker has exited: see {folder}"
+    return broker.bootstrap
+
+
+def remove(folder: Path) -> None:
+    """Kill the broker in `folder`, if one is running, and delete its data."""
+    if (broker := DevBroker.attach(folder)) is not None:
+        broker.kill()
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    DevBroker(Path(sys.argv[1]), heap_mb=HEAP_MB).start()
