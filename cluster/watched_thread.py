@@ -1,4 +1,4 @@
-"""Named threads that stop within a deadline and report the exception that kills them (shell)."""
+"""Named threads that stop within a deadline and report the exception that kills them."""
 
 from __future__ import annotations
 

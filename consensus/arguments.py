@@ -1,4 +1,4 @@
-"""Validate the arguments of `KeyService` calls on the caller's thread (pure).
+"""Validate the arguments of `KeyService` calls on the caller's thread.
 
 Calls share Raft entries, so a value that cannot be encoded would otherwise fail other callers' calls too. Each function
 returns the value in the form that the ledger needs, or raises `InvalidArgument`.

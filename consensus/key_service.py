@@ -1,4 +1,4 @@
-"""The public `KeyService`: starting, stopping and membership changes (shell).
+"""The public `KeyService`: starting, stopping and membership changes.
 
 Its replicated calls are in `key_calls.py`, and its reads of the local replica are in `key_reads.py`. The ledger and the
 log belong to the thread in `replica/raft_thread.py`.

@@ -1,4 +1,4 @@
-"""Sends operations to the Raft thread, combines their results, and repeats calls with an unknown outcome (shell).
+"""Sends operations to the Raft thread, combines their results, and repeats calls with an unknown outcome.
 
 A call with more keys than fit in one entry is sent in parts, which may end differently. The call is refused only if
 every part was refused. If some parts failed and others took effect or may have, its outcome is unknown. Repeating such

@@ -1,4 +1,4 @@
-"""Encodes each call as a ledger command and decodes the ledger's answer (pure).
+"""Encodes each call as a ledger command and decodes the ledger's answer.
 
 `KeyService`, the simulator and the benchmarks share this module. Each function validates its arguments, so an invalid
 call raises in the caller and is never proposed. Answers follow the order of the requested keys, including duplicates.

@@ -1,4 +1,4 @@
-"""Reads, saves and restores a ledger without a running node (shell).
+"""Reads, saves and restores a ledger without a running node.
 
 This is for recovery after a quorum of the disks is lost. Raft cannot recover from that, because the surviving node may
 lack calls that had succeeded. An operator must decide to restore, and every entry in the survivor's log then counts as

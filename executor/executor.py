@@ -1,4 +1,4 @@
-"""`Executor`, the package's public API: it accepts tasks or functions and reports one outcome for each (shell).
+"""`Executor`, the package's public API: it accepts tasks or functions and reports one outcome for each.
 
 One background thread, the *owner thread* (`owner_thread.py`), owns all scheduling state. The methods here only pass it
 tasks and commands through its inbox, the `Intake`, so they may be called from any thread. Callbacks run on the owner

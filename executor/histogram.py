@@ -1,4 +1,4 @@
-"""A histogram of durations with fixed buckets, which can be summed across handlers and nodes (pure)."""
+"""A histogram of durations with fixed buckets, which can be summed across handlers and nodes."""
 
 from __future__ import annotations
 

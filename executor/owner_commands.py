@@ -1,4 +1,4 @@
-"""Implements the `Executor` methods that involve several components, such as `stop`, `cancel` and `statistics` (shell).
+"""Implements the `Executor` methods that involve several components, such as `stop`, `cancel` and `statistics`.
 
 `Executor` queues each call in the intake, and the executor's owner thread runs it. A command never blocks: work that
 cannot be done immediately is completed in later turns of that thread's loop.

@@ -1,4 +1,4 @@
-"""The executor's main loop. It runs on the *owner thread*, which owns all of the executor's mutable state (shell).
+"""The executor's main loop. It runs on the *owner thread*, which owns all of the executor's mutable state.
 
 The loop passes events to the scheduler and carries out its instructions on the runners (the worker processes).
 

@@ -1,4 +1,4 @@
-"""Decides whether and when a failed task is retried, from its handler's policy and its earlier failures (pure).
+"""Decides whether and when a failed task is retried, from its handler's policy and its earlier failures.
 
 The node imports no handlers, so it knows an exception only by the class names that the runner reports (`Fault.classes`,
 most specific first). A policy consists of *rules*: a default rule, and one for each exception in `on` or `never`. The

@@ -1,4 +1,4 @@
-"""Implements `Executor.submit`: runs a function as a task, and passes its outcome to a future (shell).
+"""Implements `Executor.submit`: runs a function as a task, and passes its outcome to a future.
 
 These tasks get negative `seq` numbers, which tells them apart from the tasks that were passed to `Executor.offer`.
 """

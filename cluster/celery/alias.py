@@ -1,4 +1,4 @@
-"""Makes `import celery` resolve to `quorate.celery`, for applications that opt in (shell).
+"""Makes `import celery` resolve to `quorate.celery`, for applications that opt in.
 
 Either the application calls `install_alias`, or $QUORATE_CELERY_ALIAS is 1 and `quorate.pth` adds a finder that calls
 `find_spec` on the first import of `celery`. The alias is not a package, so no module of an installed Celery is ever

@@ -1,4 +1,4 @@
-"""Connects an application to its cluster (shell).
+"""Connects an application to its cluster.
 
 The client is imported and created on first use, because most workers submit nothing and gRPC costs each one 20 MB.
 """

@@ -1,4 +1,4 @@
-"""Implements `app.conf`, with a warning for each unsupported setting that would change behavior (pure).
+"""Implements `app.conf`, with a warning for each unsupported setting that would change behavior.
 
 Every name is stored, so an application can read back its own settings. Names from before Celery 4 and names with a
 namespace prefix are converted to the current lowercase names. The source of `config_from_object` is read on first use,

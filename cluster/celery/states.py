@@ -1,4 +1,4 @@
-"""Celery's task states, and the mapping from Quorate's states to them (pure)."""
+"""Celery's task states, and the mapping from Quorate's states to them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the Kafka brokers of a chaos run and injects their faults (shell).
+"""Runs the Kafka brokers of a chaos run and injects their faults.
 
 The first broker is also the controller, which elects partition leaders. With `--acks 1`, a submit succeeds once one
 broker has the record. A broker that dies while the others are paused therefore loses its unreplicated records.

@@ -1,4 +1,4 @@
-"""Writes the report of a chaos run, with everything needed to investigate and repeat it (shell).
+"""Writes the report of a chaos run, with everything needed to investigate and repeat it.
 
 Start with `report.html`. `run.json` has the seed, the plan, the injected faults and the verdict. `nodes.log` merges the
 logs of all nodes and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite` are written during the

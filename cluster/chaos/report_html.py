@@ -1,4 +1,4 @@
-"""Renders a chaos run as a self-contained HTML page, with a timeline of faults and task latencies (pure).
+"""Renders a chaos run as a self-contained HTML page, with a timeline of faults and task latencies.
 
 A recovery appears as a slope: tasks accepted during a fault run when it ends, so the earliest wait longest. All text is
 escaped.

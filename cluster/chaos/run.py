@@ -1,4 +1,4 @@
-"""Performs one chaos run: starts a cluster, applies load, injects the planned faults and collects the history (shell).
+"""Performs one chaos run: starts a cluster, applies load, injects the planned faults and collects the history.
 
 The cluster has its own directory and brokers, uses only loopback, and is always stopped. Effects are read after all its
 processes have exited, so that late effects are included.

@@ -1,4 +1,4 @@
-"""The sandbox of a chaos run: its temporary nodes, workers, brokers and network (shell).
+"""The sandbox of a chaos run: its temporary nodes, workers, brokers and network.
 
 Faults act on the cluster through this class. Signals are sent by process ID, and only to processes that this run
 started.

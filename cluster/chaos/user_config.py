@@ -1,4 +1,4 @@
-"""Loads the user's own handler and node settings for a chaos run (shell).
+"""Loads the user's own handler and node settings for a chaos run.
 
 Only settings that affect a node's behavior are used. Addresses, directories and secrets belong to a real cluster, which
 the run must never reach.

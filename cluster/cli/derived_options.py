@@ -1,4 +1,4 @@
-"""Derives a command's options and environment variables from the fields of a settings class (pure).
+"""Derives a command's options and environment variables from the fields of a settings class.
 
 A field without `help` gets no option. Tuples are given as comma-separated text, as in an environment variable. A field
 whose name ends in `_s` takes a duration.

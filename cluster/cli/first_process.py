@@ -1,4 +1,4 @@
-"""Reaps orphaned processes and forwards signals when the command is PID 1, as in a container (shell).
+"""Reaps orphaned processes and forwards signals when the command is PID 1, as in a container.
 
 The command itself continues in a child process. Otherwise, waiting for any process would consume the exit statuses that
 other parts of the node wait for.

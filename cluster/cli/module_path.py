@@ -1,4 +1,4 @@
-"""Sets the import path of the commands that run handlers (shell)."""
+"""Sets the import path of the commands that run handlers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A client's API addresses and credentials: its token, its certificate and the certificate authority that it trusts (shell)."""
+"""A client's API addresses and credentials: its token, its certificate and the certificate authority that it trusts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly (pure)."""
+"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The registry of this process's clients, which resets them after a fork (shell).
+"""The registry of this process's clients, which resets them after a fork.
 
 A client that was created before `os.fork` works in both processes, because the child reserves its own keys and opens
 its own connections. Otherwise, as with `multiprocessing` or `gunicorn --preload`, parent and child would submit

@@ -1,4 +1,4 @@
-"""Polls the progress and results of many tasks for `TaskGroup`, as steps of `conversation.py` (pure).
+"""Polls the progress and results of many tasks for `TaskGroup`, as steps of `conversation.py`.
 
 Nodes count with set operations, so a query about 100,000 tasks takes a few milliseconds and a few numbers on the wire.
 While waiting, each query covers only the tasks that are still unfinished.

@@ -1,4 +1,4 @@
-"""Builds a task from its JSON form, which task files and the HTTP API share (pure).
+"""Builds a task from its JSON form, which task files and the HTTP API share.
 
 The form is an object with `handler`, `args` and the task options. Its fields derive from `TASK_OPTIONS`.
 """

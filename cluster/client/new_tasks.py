@@ -1,4 +1,4 @@
-"""Builds a `NewTask` from a handler, its arguments and task options (pure)."""
+"""Builds a `NewTask` from a handler, its arguments and task options."""
 
 from __future__ import annotations
 

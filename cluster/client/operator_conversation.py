@@ -1,4 +1,4 @@
-"""The client's side of the operator calls, such as listing members or changing a limit (pure).
+"""The client's side of the operator calls, such as listing members or changing a limit.
 
 The methods return steps, as described in `conversation.py`. `rpc/operator_calls.py` defines the calls.
 """

@@ -1,4 +1,4 @@
-"""Batches concurrent single submits: callers that arrive while a request is in flight share the next one (shell).
+"""Batches concurrent single submits: callers that arrive while a request is in flight share the next one.
 
 A request costs both ends about a millisecond of thread wakeups, but each task in it only a few microseconds. Without
 batching, a thousand submits per second would saturate a node. No request waits for more callers, so a lone submit is

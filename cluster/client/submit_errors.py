@@ -1,4 +1,4 @@
-"""Turns the answers of failed submits into exceptions (pure)."""
+"""Turns the answers of failed submits into exceptions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How clients reach a cluster: gRPC and the system clock, or a test's replacements for them (shell).
+"""How clients reach a cluster: gRPC and the system clock, or a test's replacements for them.
 
 `conversation.py` decides what to send to which node, and when to pause. A transport does the sending and sleeping.
 """

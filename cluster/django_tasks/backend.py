@@ -1,4 +1,4 @@
-"""`QuorateBackend`: the class that Django's `TASKS` setting names (shell)."""
+"""`QuorateBackend`: the class that Django's `TASKS` setting names."""
 
 from __future__ import annotations
 

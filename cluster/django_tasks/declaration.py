@@ -1,4 +1,4 @@
-"""Declares each Django task as a handler, named by its module path, and finds the tasks of a project (shell).
+"""Declares each Django task as a handler, named by its module path, and finds the tasks of a project.
 
 A record selects a task only through the handler's name. No name from a record or a result ID is ever imported.
 """

@@ -1,4 +1,4 @@
-"""The details that the backend stores with a task and with its result (pure).
+"""The details that the backend stores with a task and with its result.
 
 Other programs can write these records too, so a field that is missing or has the wrong type gets its default.
 """

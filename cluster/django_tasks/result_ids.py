@@ -1,4 +1,4 @@
-"""The IDs of task results: "KEY-TIME-SIGNATURE" (pure).
+"""The IDs of task results: "KEY-TIME-SIGNATURE".
 
 The cluster does not store which handler a finished key belonged to, but Django asks for a result by its ID alone. The
 signature covers the task's name, so an ID identifies its task. It also makes IDs as hard to guess as Django's random

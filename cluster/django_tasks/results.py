@@ -1,4 +1,4 @@
-"""Builds Django's `TaskResult` from a task's state in the cluster (shell)."""
+"""Builds Django's `TaskResult` from a task's state in the cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs one attempt of a Django task in a worker, with its context and signals (shell)."""
+"""Runs one attempt of a Django task in a worker, with its context and signals."""
 
 from __future__ import annotations
 

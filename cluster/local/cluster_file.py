@@ -1,4 +1,4 @@
-"""Reads `cluster.json`, which records a local cluster's settings, ports and processes (shell).
+"""Reads `cluster.json`, which records a local cluster's settings, ports and processes.
 
 A PID is trusted only together with its start time, because another process may reuse it.
 """

@@ -1,4 +1,4 @@
-"""An exclusive file lock, which is released when its process exits (shell)."""
+"""An exclusive file lock, which is released when its process exits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reserves loopback ports for servers that are about to start (shell).
+"""Reserves loopback ports for servers that are about to start.
 
 A port that was merely probed may be taken before its server binds it, by another starting cluster or by an outgoing
 connection. Each port is therefore left in TIME_WAIT. For a minute this module sees it as taken, while servers can still

@@ -1,4 +1,4 @@
-"""Builds the command line of a local cluster's node from `cluster.json` (pure)."""
+"""Builds the command line of a local cluster's node from `cluster.json`."""
 
 from __future__ import annotations
 

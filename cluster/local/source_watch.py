@@ -1,4 +1,4 @@
-"""Detects saved changes to the Python files of a local cluster's handlers, for `quorate up --reload` (shell).
+"""Detects saved changes to the Python files of a local cluster's handlers, for `quorate up --reload`.
 
 The files are polled, for the reasons in `docs/decisions/0018-plugins-are-looked-at.md`.
 """

@@ -1,4 +1,4 @@
-"""The thread that applies changed limits, broadcasts this node's status and counts the backlog (shell)."""
+"""The thread that applies changed limits, broadcasts this node's status and counts the backlog."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Inspects a node's disk, resource limits, clock and brokers, whether or not the node is running (shell)."""
+"""Inspects a node's disk, resource limits, clock and brokers, whether or not the node is running."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The `Node` class, which constructs the parts that need no Kafka, and starts and stops all parts in order (shell).
+"""The `Node` class, which constructs the parts that need no Kafka, and starts and stops all parts in order.
 
 It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.

@@ -1,4 +1,4 @@
-"""Constructs, starts and stops the parts of a node that need Kafka (shell).
+"""Constructs, starts and stops the parts of a node that need Kafka.
 
 Read `Parts.__init__` from top to bottom to see which part depends on which.
 """

@@ -1,4 +1,4 @@
-"""Finds what would keep a node from starting, without joining the cluster or touching its data (shell).
+"""Finds what would keep a node from starting, without joining the cluster or touching its data.
 
 It runs the steps of `Node.start` that depend on the operator's files. Handler modules are therefore imported in worker
 processes and their start hooks run, but no task does.

@@ -1,4 +1,4 @@
-"""Builds the status reports ("views") that the API returns about this node and the cluster (shell)."""
+"""Builds the status reports ("views") that the API returns about this node and the cluster."""
 
 from __future__ import annotations
 

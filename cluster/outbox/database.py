@@ -1,4 +1,4 @@
-"""One interface to the database connections of different libraries (shell).
+"""One interface to the database connections of different libraries.
 
 DB-API connections (sqlite3, psycopg), SQLAlchemy's Session and Connection, and `django.db.connection` differ in how
 they execute statements and start transactions. The adapters import none of these libraries, because the caller already

@@ -1,4 +1,4 @@
-"""`Outbox`: submit tasks inside the application's own database transaction (shell)."""
+"""`Outbox`: submit tasks inside the application's own database transaction."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The outbox table: its SQL, the conversion between tasks and rows, and the retry policy (pure).
+"""The outbox table: its SQL, the conversion between tasks and rows, and the retry policy.
 
 A row is written in the application's transaction and deleted once the cluster has stored its task. The key is saved
 before the task is submitted, so a relay that dies in between causes no second task. Times are wall-clock times and are

@@ -1,4 +1,4 @@
-"""Converts an application's PostgreSQL URL to a URL that libpq accepts (pure).
+"""Converts an application's PostgreSQL URL to a URL that libpq accepts.
 
 `$DATABASE_URL` is usually written for another library, such as asyncpg or Prisma, and libpq rejects their parameters.
 """

@@ -1,4 +1,4 @@
-"""`Relay`: submits committed outbox rows and then deletes them (shell).
+"""`Relay`: submits committed outbox rows and then deletes them.
 
 Each round takes rows in order, submits them in one call, and deletes those that the cluster has stored. The process may
 die at any step: a remaining row is submitted again with the same key and is therefore the same task. For the same

@@ -1,4 +1,4 @@
-"""Keeps outbox rows with the same order key in order, although relays skip rows that are locked or postponed (pure).
+"""Keeps outbox rows with the same order key in order, although relays skip rows that are locked or postponed.
 
 Row IDs sort in the order in which the rows were written. A relay submits a row only together with all earlier rows of
 its order key, or after those have left the table.

@@ -1,4 +1,4 @@
-"""The table of operator calls, which both the server and the clients read (pure).
+"""The table of operator calls, which both the server and the clients read.
 
 Messages have the same fields as the values that they carry (`mirror.py`), and a request's fields are the parameters of
 the node's method. A new call therefore needs a row here, its messages in the .proto file, and a method in

@@ -1,4 +1,4 @@
-"""The protocol of the submit port, on which a submit costs both ends a tenth of a gRPC call (pure).
+"""The protocol of the submit port, on which a submit costs both ends a tenth of a gRPC call.
 
 A node advertises the port and a random *proof* in its responses to gRPC submits. It greets each new connection with
 that proof, so that a client never sends its token to another program on the port. The client then sends its token.

@@ -1,4 +1,4 @@
-"""The client side of the submit port: one connection to each node that receives frequent submits (shell).
+"""The client side of the submit port: one connection to each node that receives frequent submits.
 
 A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its
 key. Connections are opened in the background, so that an unreachable port delays no submit.

@@ -1,4 +1,4 @@
-"""Starts and stops a node's gRPC server and submit port (shell). `servicer.py` implements the calls."""
+"""Starts and stops a node's gRPC server and submit port. `servicer.py` implements the calls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The thread pool of the gRPC server. Unlike `ThreadPoolExecutor`, it shrinks again after a burst of calls (shell)."""
+"""The thread pool of the gRPC server. Unlike `ThreadPoolExecutor`, it shrinks again after a burst of calls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Authentication and authorization of API calls, with the roles in `values/configuration/api_roles.py` (shell)."""
+"""Authentication and authorization of API calls, with the roles in `values/configuration/api_roles.py`."""
 
 from __future__ import annotations
 

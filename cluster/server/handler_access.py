@@ -1,4 +1,4 @@
-"""Gives a node's handlers access to its API, so that they can create a `Client` without arguments (shell).
+"""Gives a node's handlers access to its API, so that they can create a `Client` without arguments.
 
 Handlers run as the node's user and can read its keys and its token file, so this grants nothing that they could not
 take. Where the API has roles, they get a random token that may submit, works on this node only and is never stored.

@@ -1,4 +1,4 @@
-"""The standard gRPC health service, `grpc.health.v1.Health/Check`, for load balancers and Kubernetes (shell).
+"""The standard gRPC health service, `grpc.health.v1.Health/Check`, for load balancers and Kubernetes.
 
 Its two messages have one field each and are encoded here, because the official package would constrain the version of
 protobuf.

@@ -1,4 +1,4 @@
-"""A server TLS context that is reloaded when its certificate files change (shell)."""
+"""A server TLS context that is reloaded when its certificate files change."""
 
 from __future__ import annotations
 

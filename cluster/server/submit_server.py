@@ -1,4 +1,4 @@
-"""The server side of the submit port, with one thread per connection that handles its submits in order (shell).
+"""The server side of the submit port, with one thread per connection that handles its submits in order.
 
 A gRPC call wakes about twenty server threads in turn, and this wakes one. Validation, certificates, tokens and errors
 are the same as for gRPC. `rpc/submit_frames.py` defines the protocol.

@@ -1,4 +1,4 @@
-"""Drives the node's lifecycle core, `TaskLife`, for one record of an in-memory cluster (pure).
+"""Drives the node's lifecycle core, `TaskLife`, for one record of an in-memory cluster.
 
 The core decides everything: claims, checks, retries, dead-lettering and doubt. This module only answers its
 instructions, immediately and from a real ledger. The core's timers (a check's settling time, and the pauses between

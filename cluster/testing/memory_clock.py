@@ -1,4 +1,4 @@
-"""The clock of an in-memory cluster: the system clock plus an offset that the test controls (shell)."""
+"""The clock of an in-memory cluster: the system clock plus an offset that the test controls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Implements the task and schedule functions of `node/api/` for an in-memory cluster (pure).
+"""Implements the task and schedule functions of `node/api/` for an in-memory cluster.
 
 The real server code calls them, so clients behave as with a real cluster. Calls that manage nodes, lanes and limits
 have no meaning in one process and are refused.

@@ -1,4 +1,4 @@
-"""The dead-letter queue of an in-memory cluster: a list of records, searched and resolved as on a node (pure)."""
+"""The dead-letter queue of an in-memory cluster: a list of records, searched and resolved as on a node."""
 
 from __future__ import annotations
 

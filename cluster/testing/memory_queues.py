@@ -1,4 +1,4 @@
-"""Implements the functions of `node/api/queue_api.py` for an in-memory cluster (pure)."""
+"""Implements the functions of `node/api/queue_api.py` for an in-memory cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The schedules of an in-memory cluster: the ledger's table and the leader's decisions, without replication (pure)."""
+"""The schedules of an in-memory cluster: the ledger's table and the leader's decisions, without replication."""
 
 from __future__ import annotations
 

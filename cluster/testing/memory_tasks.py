@@ -1,4 +1,4 @@
-"""The tasks of an in-memory cluster: a queue in place of Kafka, and the node's own cores for every decision (pure).
+"""The tasks of an in-memory cluster: a queue in place of Kafka, and the node's own cores for every decision.
 
 Submits are validated, and records are encoded and read, by the functions that a node uses. `delivery.py` runs each
 record through the node's lifecycle core. There are no lanes, limits or node failures.

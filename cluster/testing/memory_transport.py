@@ -1,4 +1,4 @@
-"""Connects clients to an in-memory cluster by calling the server's code directly, without sockets (shell).
+"""Connects clients to an in-memory cluster by calling the server's code directly, without sockets.
 
 Errors therefore have the same classes and messages as over gRPC.
 """

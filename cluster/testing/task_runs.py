@@ -1,4 +1,4 @@
-"""Decides when the tasks of an in-memory cluster run (shell).
+"""Decides when the tasks of an in-memory cluster run.
 
 The logic is written as generators that yield what to run, so that threads and asyncio can share it. Tasks that a
 handler submits run after it returns, or as soon as it waits for them, so a long chain causes no deep recursion.

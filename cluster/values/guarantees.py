@@ -1,4 +1,4 @@
-"""Validates the guarantee that a submit requests instead of its handler's (pure).
+"""Validates the guarantee that a submit requests instead of its handler's.
 
 A submit may only override at-least-once, with either of the other guarantees. The option is stored only if it changes
 something, which keeps most records short. The node that runs the task validates it again, against its own version of

@@ -1,4 +1,4 @@
-"""Recognizes arguments that look like task options, either misspelled or named as in other task queues (pure).
+"""Recognizes arguments that look like task options, either misspelled or named as in other task queues.
 
 A caller who writes `client.submit("mail", "a", countdown=3600)` wants a delay, not an argument named `countdown`.
 """

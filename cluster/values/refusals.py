@@ -1,4 +1,4 @@
-"""Validates a submitted task, and encodes it as an envelope. Every node gets the same result (pure)."""
+"""Validates a submitted task, and encodes it as an envelope. Every node gets the same result."""
 
 from __future__ import annotations
 

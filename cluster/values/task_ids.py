@@ -1,4 +1,4 @@
-"""The UUID form of a task key, for applications that expect task IDs to be UUIDs (pure).
+"""The UUID form of a task key, for applications that expect task IDs to be UUIDs.
 
 It is a version 8 UUID. Its last 16 free digits are the key, so finding the task needs no lookup. Its first 14 are a
 salt that the submitter draws, because every cluster issues the same keys and applications keep IDs in unique columns.

@@ -1,4 +1,4 @@
-"""Parses and validates a task's delay, start time and expiry (pure).
+"""Parses and validates a task's delay, start time and expiry.
 
 A delayed task waits in the delay tiers (`delay_tiers.py`) until it is due, by the clock of the node that holds it then.
 It then either runs ahead of the queued tasks in its lane, or is requeued like a new task.

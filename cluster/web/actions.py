@@ -1,4 +1,4 @@
-"""The actions of the web UI, which make the same client calls as the CLI, in the visitor's name (shell).
+"""The actions of the web UI, which make the same client calls as the CLI, in the visitor's name.
 
 Each action takes a client, the request's parameters and the visitor's name, and yields messages for the browser. An
 action on many tasks reports its progress after each batch. It can be interrupted and started again: no task is retried

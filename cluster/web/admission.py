@@ -1,4 +1,4 @@
-"""Admits HTTP requests and reads their bodies, for the web UI and the HTTP API (shell)."""
+"""Admits HTTP requests and reads their bodies, for the web UI and the HTTP API."""
 
 from __future__ import annotations
 

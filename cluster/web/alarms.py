@@ -1,4 +1,4 @@
-"""The alarms of the web UI: problems that need an operator's attention (pure)."""
+"""The alarms of the web UI: problems that need an operator's attention."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The routes of a node's HTTP server (shell).
+"""The routes of a node's HTTP server.
 
 | Path | Purpose |
 |---|---|

@@ -1,4 +1,4 @@
-"""Streams the live data of the web UI to browsers, as server-sent events (shell).
+"""Streams the live data of the web UI to browsers, as server-sent events.
 
 A *part* is one section of that data, such as the lanes, and a *reader* is a connected browser. A part is built once for
 all its readers, and only while it has any. An expensive part is built less often, so that a cluster of fifty nodes

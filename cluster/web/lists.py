@@ -1,4 +1,4 @@
-"""The lists and task details of the web UI, which are queried on request and limited in size and time (shell).
+"""The lists and task details of the web UI, which are queried on request and limited in size and time.
 
 Keys are sent as strings, because JavaScript rounds integers of more than 53 bits.
 """

@@ -1,4 +1,4 @@
-"""Defines the live parts of the web UI: the calls that each one makes, and its update interval (shell)."""
+"""Defines the live parts of the web UI: the calls that each one makes, and its update interval."""
 
 from __future__ import annotations
 

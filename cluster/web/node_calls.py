@@ -1,4 +1,4 @@
-"""The API calls that the web UI makes to the nodes, with the visitor's credentials (shell).
+"""The API calls that the web UI makes to the nodes, with the visitor's credentials.
 
 All nodes are queried concurrently with a timeout of two seconds, and those that do not respond are reported as such.
 Responses are cached briefly, because several parts of the page need the same ones.

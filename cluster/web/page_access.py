@@ -1,4 +1,4 @@
-"""Access control for the web UI and the HTTP API, based on the API's tokens and roles (pure).
+"""Access control for the web UI and the HTTP API, based on the API's tokens and roles.
 
 Without tokens, everyone may read, and only a direct request to a port on loopback may change anything. Browsers send
 requests for other sites too, even with cookies, so a change must not have a foreign `Origin`. Against DNS rebinding, a

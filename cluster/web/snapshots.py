@@ -1,4 +1,4 @@
-"""Combines the nodes' responses into JSON data for the live parts of the web UI (pure)."""
+"""Combines the nodes' responses into JSON data for the live parts of the web UI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The HTTP server of `--probes`: a thread whose event loop serves an ASGI application (shell).
+"""The HTTP server of `--probes`: a thread whose event loop serves an ASGI application.
 
 With `--api-tls` it serves HTTPS. Few orchestrators handle certificates, so the same port also answers the health probes
 over plain HTTP. The first byte of a connection identifies the protocol.

@@ -1,4 +1,4 @@
-"""Converts integer arrays to and from little-endian bytes on any machine (pure)."""
+"""Converts integer arrays to and from little-endian bytes on any machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The ledger's state machine without a log, peers or a disk, for application tests (pure)."""
+"""The ledger's state machine without a log, peers or a disk, for application tests."""
 
 from __future__ import annotations
 

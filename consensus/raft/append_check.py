@@ -1,4 +1,4 @@
-"""Decides how a Raft follower handles an append: where to truncate, what to answer and how far to commit (pure).
+"""Decides how a Raft follower handles an append: where to truncate, what to answer and how far to commit.
 
 It enforces four rules that unmodified pysyncobj breaks. docs/develop/consensus.md explains the IDs, such as A2:
 

@@ -1,4 +1,4 @@
-"""Runs a node's side of Raft elections: holds pre-votes and answers vote requests (shell).
+"""Runs a node's side of Raft elections: holds pre-votes and answers vote requests.
 
 The rules are in `elections.py`. A node holds a pre-vote before it increments its term. It neither campaigns nor votes
 while its disk is full, and it does not campaign unless it is a member. IDs such as A8 refer to

@@ -1,4 +1,4 @@
-"""The rules for pre-votes, including those for nodes that may have lost data (pure).
+"""The rules for pre-votes, including those for nodes that may have lost data.
 
 A node whose leader is silent first asks whether it would be elected (a pre-vote), so a node that is merely cut off does
 not increment the term (A10). Other nodes decline while they have a leader, or if their log is newer. Only members

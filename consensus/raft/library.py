@@ -1,4 +1,4 @@
-"""Wraps pysyncobj's node and gives its private state readable names. No other module imports pysyncobj (shell).
+"""Wraps pysyncobj's node and gives its private state readable names. No other module imports pysyncobj.
 
 The library handles node states, terms, campaigns, and the counting of votes and matched entries. `_LibraryNode`
 overrides its defective methods and delegates them to `Decisions`. docs/develop/consensus.md lists each fix by its ID.

@@ -1,4 +1,4 @@
-"""Tracks the membership in the log and validates changes to it (pure).
+"""Tracks the membership in the log and validates changes to it.
 
 The last change in the log applies, whether or not it is committed. Each change lists all members before and after, so
 the log needs no other source. Truncating a change restores the previous membership.

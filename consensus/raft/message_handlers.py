@@ -1,4 +1,4 @@
-"""Handles the Raft messages from a node's peers (shell).
+"""Handles the Raft messages from a node's peers.
 
 The pure modules in this package make the decisions. IDs such as A9 refer to docs/develop/consensus.md.
 """

@@ -1,4 +1,4 @@
-"""Defines and validates the messages between nodes. An invalid message is rejected before it is handled (pure).
+"""Defines and validates the messages between nodes. An invalid message is rejected before it is handled.
 
 Every Raft message has the sender's term. A leader's messages also have a `number`, which the answer returns as `echo`
 (see `replication.py`).

@@ -1,4 +1,4 @@
-"""Keeps a node's peer connections and replication state in step with the Raft membership (shell)."""
+"""Keeps a node's peer connections and replication state in step with the Raft membership."""
 
 from __future__ import annotations
 

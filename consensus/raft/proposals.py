@@ -1,4 +1,4 @@
-"""Queues proposed commands, which a leader appends and any other node forwards to the leader (shell).
+"""Queues proposed commands, which a leader appends and any other node forwards to the leader.
 
 Queued proposals are appended and sent together, because ten entries wake each node about as often as one. Every node
 that runs tasks proposes its own marks, which are less urgent than claims. Marks therefore wait briefly while earlier

@@ -1,4 +1,4 @@
-"""Merges ledger calls of the same kind into one command, and gives each call its part of the answer (pure).
+"""Merges ledger calls of the same kind into one command, and gives each call its part of the answer.
 
 On every node, one command with 32 keys is much cheaper to apply than 32 commands with one key. Calls that are answered
 per key (claim, release, fail) therefore share a command, unless a key would appear twice. Calls of the same kind on the

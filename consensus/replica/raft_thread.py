@@ -1,4 +1,4 @@
-"""The thread that owns a replica: its log, ledger, calls in flight and session (shell).
+"""The thread that owns a replica: its log, ledger, calls in flight and session.
 
 Callers put calls into a queue, and the thread passes them to the replica and runs its ticks. Each call ends by its
 deadline. If the thread dies from an error, `on_failure` is called, all calls end, and later calls are refused.

@@ -1,4 +1,4 @@
-"""Takes a snapshot incrementally, a few milliseconds per tick, while commits continue (shell).
+"""Takes a snapshot incrementally, a few milliseconds per tick, while commits continue.
 
 The ledger's state is frozen at one index with copy-on-write. Each tick serializes a section and passes it to a
 background executor, which writes it. The last background job flushes and renames the file, and deletes all but the

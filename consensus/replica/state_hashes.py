@@ -1,4 +1,4 @@
-"""Detects a diverged replica by comparing state hashes with the other nodes (pure).
+"""Detects a diverged replica by comparing state hashes with the other nodes.
 
 A replica's hash covers every applied entry and its answers. The hash is recorded every `CHECKPOINT_ENTRIES` entries and
 sent to the peers in pings. A node stops if a quorum agrees on a different hash, because it must not answer from a

@@ -1,4 +1,4 @@
-"""Wakes the threads whose calls have ended, one after another (shell).
+"""Wakes the threads whose calls have ended, one after another.
 
 One entry ends the calls of many threads. If they were woken together, they would all compete for the GIL and delay the
 Raft thread after each of its system calls. They therefore form chains: the Raft thread wakes the first thread of each

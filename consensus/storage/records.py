@@ -1,4 +1,4 @@
-"""The formats of the files in a node's data directory, and the scan that validates a journal segment (pure).
+"""The formats of the files in a node's data directory, and the scan that validates a journal segment.
 
 Every file starts with a header: magic number, format version, header length, msgpack `[cluster, node, ...]`, zero
 padding to a multiple of 8, and CRC32C. Future formats must keep this layout, so that a newer version is reported as

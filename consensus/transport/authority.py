@@ -1,4 +1,4 @@
-"""Creates the cluster's certificate authority and the certificates for mutual TLS, in one directory (shell).
+"""Creates the cluster's certificate authority and the certificates for mutual TLS, in one directory.
 
 `ca.key` can create members, so it must not be copied to the nodes. The keys use ECDSA on P-256, whose handshakes are
 ten times cheaper than RSA's.

@@ -1,4 +1,4 @@
-"""Loads and validates a node's files for mutual TLS, so that problems are reported before it starts (shell).
+"""Loads and validates a node's files for mutual TLS, so that problems are reported before it starts.
 
 A node's certificate is signed by the cluster's own authority and names the node's ID as the URI `quorate:<host:port>`.
 `handshake.py` compares that with the ID that the peer claims, so one node's certificate cannot be used to pose as

@@ -1,4 +1,4 @@
-"""Opens outgoing connections: decides when to dial each peer, and tries its addresses in turn (shell).
+"""Opens outgoing connections: decides when to dial each peer, and tries its addresses in turn.
 
 Of two nodes, the one with the greater ID dials immediately. The other dials only after some time without a link, in
 case the first does not know it yet, as with a new node. Two nodes therefore rarely dial each other simultaneously.

@@ -1,4 +1,4 @@
-"""The handshake messages, and the rules that decide whether a connection becomes a link (pure).
+"""The handshake messages, and the rules that decide whether a connection becomes a link.
 
 A *link* is an established connection between two Raft nodes, and each pair of nodes has at most one.
 

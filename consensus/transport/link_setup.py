@@ -1,4 +1,4 @@
-"""Turns connections into links: accepts them, runs the handshake and enforces its deadline (shell).
+"""Turns connections into links: accepts them, runs the handshake and enforces its deadline.
 
 A *link* is a connection between two Raft nodes that has completed the handshake in `handshake.py`.
 

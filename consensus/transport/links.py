@@ -1,4 +1,4 @@
-"""The `Links` interface through which Raft reaches its peers, and its TCP implementation (shell).
+"""The `Links` interface through which Raft reaches its peers, and its TCP implementation.
 
 A *link* is a connection that has completed the handshake. One thread does all the work and blocks only in `receive`, so
 messages never pass between threads. `send` writes to the socket immediately, and `receive` returns decoded messages

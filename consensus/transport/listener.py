@@ -1,4 +1,4 @@
-"""The socket on which a node accepts peers (shell).
+"""The socket on which a node accepts peers.
 
 A failed accept, usually for lack of file descriptors, never closes the socket.
 """

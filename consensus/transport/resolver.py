@@ -1,4 +1,4 @@
-"""Resolves host names on a separate thread, so that an unresponsive DNS server never blocks Raft (shell).
+"""Resolves host names on a separate thread, so that an unresponsive DNS server never blocks Raft.
 
 Numeric addresses need no thread. Results are cached for only 5 s, so that a peer whose address changes is soon found.
 """

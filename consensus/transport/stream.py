@@ -1,4 +1,4 @@
-"""A non-blocking byte stream over a socket, with optional TLS and a send buffer (shell).
+"""A non-blocking byte stream over a socket, with optional TLS and a send buffer.
 
 TLS runs on memory buffers instead of wrapping the socket. One `recv` or `send` can then carry many TLS records, and a
 TLS connection waits for the same events as a plain one: OpenSSL's need to read before writing never reaches the

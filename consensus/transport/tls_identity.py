@@ -1,4 +1,4 @@
-"""Holds this node's TLS contexts, and reloads them when the certificate files change (shell).
+"""Holds this node's TLS contexts, and reloads them when the certificate files change.
 
 New connections use the new files, and existing ones continue. If the files are unusable, for example while they are
 being copied one by one, the old ones stay in effect. From 30 days before the certificate expires, a warning is logged

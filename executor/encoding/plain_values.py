@@ -1,4 +1,4 @@
-"""Converts values of unsupported types to plain values that msgpack can encode (pure).
+"""Converts values of unsupported types to plain values that msgpack can encode.
 
 A value that equals its plain form, such as a `numpy.int64`, `IntEnum` or `OrderedDict`, is always converted. Return
 values get lossy conversions too, because the handler's effect has already happened: a dataclass becomes a dict, and a

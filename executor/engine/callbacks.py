@@ -1,4 +1,4 @@
-"""The callbacks of the program that uses the executor (shell)."""
+"""The callbacks of the program that uses the executor."""
 
 from __future__ import annotations
 

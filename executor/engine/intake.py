@@ -1,4 +1,4 @@
-"""The bounded, ordered inbox through which other threads pass tasks and commands to the owner thread (shell).
+"""The bounded, ordered inbox through which other threads pass tasks and commands to the owner thread.
 
 The owner thread runs the executor's main loop, and an eventfd wakes it. The task limit covers the whole executor, not
 only this inbox.

@@ -1,4 +1,4 @@
-"""Reports what happened in each turn of the executor's main loop to the program that uses the executor (shell).
+"""Reports what happened in each turn of the executor's main loop to the program that uses the executor.
 
 The new capacity is published through the intake first, so that a callback that offers more tasks already sees it.
 """

@@ -1,4 +1,4 @@
-"""The requests that the executor's main loop sends to its runners: task batches, control and failure reports (shell).
+"""The requests that the executor's main loop sends to its runners: task batches, control and failure reports.
 
 The scheduler decides what to send (`pools/instructions.py`), and these functions make the calls on the `Runner`.
 """

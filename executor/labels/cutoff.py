@@ -1,4 +1,4 @@
-"""Chooses the cutoff between short and long tasks from the current workload (pure).
+"""Chooses the cutoff between short and long tasks from the current workload.
 
 A low cutoff sends many tasks to the few slots for long work, and a high one makes short tasks wait behind longer ones.
 For each candidate, the delay in both lanes is estimated with Sakasegawa's formula for k servers and the

@@ -1,4 +1,4 @@
-"""Reads the memory and CPU limits of this process's control groups (shell).
+"""Reads the memory and CPU limits of this process's control groups.
 
 These include container limits and systemd's MemoryMax= and CPUQuota=. A machine may use cgroup v1 and v2 together. The
 limits of parent groups apply too, but inside a container usually only the process's own group is visible.

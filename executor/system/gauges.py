@@ -1,4 +1,4 @@
-"""Measures available cores, memory use and CPU pressure. Gauges are read at most once per second (shell)."""
+"""Measures available cores, memory use and CPU pressure. Gauges are read at most once per second."""
 
 from __future__ import annotations
 

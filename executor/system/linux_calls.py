@@ -1,4 +1,4 @@
-"""Fallbacks for Linux system calls that an old Python build or kernel lacks (shell).
+"""Fallbacks for Linux system calls that an old Python build or kernel lacks.
 
 If Python was built against an old C library, the calls go to this machine's C library through ctypes. `ProcessEnds`
 covers kernels before 5.3 and containers that forbid `pidfd_open`.

@@ -1,4 +1,4 @@
-"""Escapes control characters, so that text from a task cannot move the cursor or recolor a terminal (pure)."""
+"""Escapes control characters, so that text from a task cannot move the cursor or recolor a terminal."""
 
 from __future__ import annotations
 

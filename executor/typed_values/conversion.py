@@ -1,4 +1,4 @@
-"""Converts plain values to the types that an annotation names (pure).
+"""Converts plain values to the types that an annotation names.
 
 Only the annotation chooses a class; the data never does. The input is either the result of `flattening.py` or JSON, in
 which dates, decimals and UUIDs are text. A pydantic model validates its own fields, and pydantic is never imported.

@@ -1,4 +1,4 @@
-"""Replaces the models in an argument with dicts of their fields (pure).
+"""Replaces the models in an argument with dicts of their fields.
 
 A *model* is an instance of a dataclass or of a pydantic model. Its class is not sent: `conversion.py` rebuilds the
 argument from the handler's annotation. An argument that contains a model may therefore also contain the other types

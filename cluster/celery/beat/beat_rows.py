@@ -1,4 +1,4 @@
-"""Translates a `PeriodicTask` row of django-celery-beat into a schedule (pure).
+"""Translates a `PeriodicTask` row of django-celery-beat into a schedule.
 
 A row that fires once becomes a one-time schedule. So does the first firing of a row with a `start_time`, after which
 the row has a `last_run_at` and becomes a recurring schedule.

@@ -1,4 +1,4 @@
-"""Keeps the cluster's schedules equal to the rows of django-celery-beat (shell). Imports Django only if in use.
+"""Keeps the cluster's schedules equal to the rows of django-celery-beat. Imports Django only if in use.
 
 The cluster fires each schedule itself, so the database is not needed for a firing. A task that runs every few seconds
 copies changed rows to the cluster and records firings in the rows. Only that task does so, and its runs never overlap,

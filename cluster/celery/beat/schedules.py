@@ -1,4 +1,4 @@
-"""Translates `crontab`, intervals and the entries of `beat_schedule` into Quorate schedules (pure).
+"""Translates `crontab`, intervals and the entries of `beat_schedule` into Quorate schedules.
 
 Celery fires when both the day of the month and the day of the week match. Cron fires when either matches, unless one of
 the two fields starts with a star. To get Celery's behavior, one field is prefixed with a star term that matches no

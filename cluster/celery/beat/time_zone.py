@@ -1,4 +1,4 @@
-"""Finds an application's time zone (shell)."""
+"""Finds an application's time zone."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Imports the modules and objects that an application refers to by name (shell)."""
+"""Imports the modules and objects that an application refers to by name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sets up Django before tasks are imported, and defers submits to a commit (shell). Imports Django only if in use."""
+"""Sets up Django before tasks are imported, and defers submits to a commit. Imports Django only if in use."""
 
 from __future__ import annotations
 

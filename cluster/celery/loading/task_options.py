@@ -1,4 +1,4 @@
-"""Translates the options of a Celery task into handler options and warnings (pure).
+"""Translates the options of a Celery task into handler options and warnings.
 
 Without `acks_late`, Celery acknowledges a task before running it, so a started task never starts again and is lost if
 its worker dies. That corresponds to the at-most-once guarantee, and lost tasks appear in the dead-letter queue. With

@@ -1,4 +1,4 @@
-"""The details of one call that Celery sends as message headers, stored as the task's `metadata` (pure)."""
+"""The details of one call that Celery sends as message headers, stored as the task's `metadata`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converts arguments and results so that they arrive as they would with Celery's JSON serializer (pure).
+"""Converts arguments and results so that they arrive as they would with Celery's JSON serializer.
 
 Dictionary keys become strings. Values that Celery can send but Quorate's payload format cannot, such as a naive
 datetime, are replaced by tagged dictionaries. Calls and results that need no tag are stored as ordinary payloads, so

@@ -1,4 +1,4 @@
-"""Translates the options of `apply_async` into submit options, call metadata and warnings (pure).
+"""Translates the options of `apply_async` into submit options, call metadata and warnings.
 
 Options that are not named here only control how Celery sends a message to its broker, and are ignored.
 """

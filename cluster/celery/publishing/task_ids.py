@@ -1,4 +1,4 @@
-"""Converts between task keys and the IDs that an application sees (pure)."""
+"""Converts between task keys and the IDs that an application sees."""
 
 from __future__ import annotations
 

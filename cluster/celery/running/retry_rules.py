@@ -1,4 +1,4 @@
-"""Celery's rules for retries: whether one is allowed, how long it waits, and which arguments it gets (pure)."""
+"""Celery's rules for retries: whether one is allowed, how long it waits, and which arguments it gets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Calls a task's function, hooks and signals, and applies `autoretry_for`, for workers and `Task.apply` (shell)."""
+"""Calls a task's function, hooks and signals, and applies `autoretry_for`, for workers and `Task.apply`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs a task in a worker: builds its request from the stored call, and converts its outcome for storage (shell).
+"""Runs a task in a worker: builds its request from the stored call, and converts its outcome for storage.
 
 A retry raises `Retry`, which the cluster treats like any `RetryLater`. The task waits in Kafka under the same ID, and
 the arguments of the retry replace the stored ones in the same write.

@@ -1,4 +1,4 @@
-"""Sends the logging and worker signals when a worker process starts and stops (shell).
+"""Sends the logging and worker signals when a worker process starts and stops.
 
 A Celery worker forks its pool from a main process that has loaded the application. A node never loads the application,
 so each worker process sends the main process's signals too, because their receivers set up state that tasks need.

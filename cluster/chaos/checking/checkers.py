@@ -1,4 +1,4 @@
-"""The checkers of a chaos run: one function per invariant, which finds its violations in a history (pure).
+"""The checkers of a chaos run: one function per invariant, which finds its violations in a history.
 
 `invariants.py` lists them. They rely on external evidence: lines in a file and rows in a database. The cluster's own
 reports are used only where there is none, such as for whether a task has finished, or for a user's handler without a

@@ -1,4 +1,4 @@
-"""The input of the checkers: the accepted submits, their actual effects and the final task states (pure).
+"""The input of the checkers: the accepted submits, their actual effects and the final task states.
 
 Times are wall-clock seconds, which all processes on the machine share.
 """

@@ -1,4 +1,4 @@
-"""Lists the invariants of a chaos run, each with its checker, and checks a history against all of them (pure)."""
+"""Lists the invariants of a chaos run, each with its checker, and checks a history against all of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Detects leaks: nodes that use too many resources, and processes that outlive their cluster (shell)."""
+"""Detects leaks: nodes that use too many resources, and processes that outlive their cluster."""
 
 from __future__ import annotations
 

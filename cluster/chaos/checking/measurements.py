@@ -1,4 +1,4 @@
-"""Figures for the report of a chaos run, such as recovery times. They do not decide whether it passed (pure)."""
+"""Figures for the report of a chaos run, such as recovery times. They do not decide whether it passed."""
 
 from __future__ import annotations
 

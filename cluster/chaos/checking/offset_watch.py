@@ -1,4 +1,4 @@
-"""Periodically samples which tasks Kafka would deliver again, without asking any node (shell)."""
+"""Periodically samples which tasks Kafka would deliver again, without asking any node."""
 
 from __future__ import annotations
 

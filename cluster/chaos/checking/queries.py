@@ -1,4 +1,4 @@
-"""Queries on a chaos run's history that the checkers, the measurements and the run itself share (pure).
+"""Queries on a chaos run's history that the checkers, the measurements and the run itself share.
 
 With `--acks 1`, a broker failover may lose acknowledged tasks. That is expected, so the checkers skip those tasks.
 """

@@ -1,4 +1,4 @@
-"""Counts the effects of the user's own handler at a location that the user names (shell).
+"""Counts the effects of the user's own handler at a location that the user names.
 
 The location has one line or row per effect, which holds the sequence number of the submit. It is one of:
 

@@ -1,4 +1,4 @@
-"""Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow (shell).
+"""Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow.
 
 Each class implements `Fault` from `faults.py`. `Kind` in `plan.py` explains the fields that all faults have.
 """

@@ -1,4 +1,4 @@
-"""Defines the process, network, resource and clock faults, each of which is undone when its time is over (shell).
+"""Defines the process, network, resource and clock faults, each of which is undone when its time is over.
 
 To add a fault, write a class that implements `Fault` and list it in `kinds.py`. Faults never overlap, so an instance
 can keep state between `begin` and `end`, such as the processes that it stopped. `Kind` in `plan.py` explains the

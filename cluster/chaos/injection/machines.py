@@ -1,4 +1,4 @@
-"""Simulates clock and disk faults inside a node's processes (shell).
+"""Simulates clock and disk faults inside a node's processes.
 
 A copy of this file is placed on the node's Python path as `sitecustomize`, so the node and its workers import it at
 startup. It patches them to follow the settings in a shared, memory-mapped file.

@@ -1,4 +1,4 @@
-"""Performs operator actions during a fault: a rolling restart or a membership change (shell).
+"""Performs operator actions during a fault: a rolling restart or a membership change.
 
 An action starts with the fault, in its own thread, and each step has a deadline. The next fault waits for it.
 """

@@ -1,4 +1,4 @@
-"""Routes the nodes' connections to each other and to Kafka through loopback proxies (shell).
+"""Routes the nodes' connections to each other and to Kafka through loopback proxies.
 
 Each server binds to 127.0.0.1 and is dialed at the same port of another loopback address, where a proxy applies the
 fault rules. Kafka has one listener per node. Every link can therefore be disturbed separately, without root privileges.

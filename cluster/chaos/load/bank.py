@@ -1,4 +1,4 @@
-"""Stores the accounts and transfers of a chaos run, in an SQLite file or on the user's PostgreSQL server (shell).
+"""Stores the accounts and transfers of a chaos run, in an SQLite file or on the user's PostgreSQL server.
 
 On a server, the tables are in a temporary schema that is dropped after the run. An *address* is the argument of
 `connect`; workers read it from their environment. Numbers are formatted into the SQL because the two drivers use

@@ -1,4 +1,4 @@
-"""The schedule and the cluster-wide limits of a chaos run (shell)."""
+"""The schedule and the cluster-wide limits of a chaos run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The outbox workload of a chaos run: shop orders that each submit a task in their database transaction (shell).
+"""The outbox workload of a chaos run: shop orders that each submit a task in their database transaction.
 
 Some transactions are rolled back. The relay is a separate process, so that it can be killed.
 """

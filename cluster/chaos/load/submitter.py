@@ -1,4 +1,4 @@
-"""Submits the chaos workload at a low, steady rate, and records each acknowledgment before continuing (shell).
+"""Submits the chaos workload at a low, steady rate, and records each acknowledgment before continuing.
 
 An unanswered submit is repeated with the same key until it is answered, as an application should do.
 """

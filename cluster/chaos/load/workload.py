@@ -1,4 +1,4 @@
-"""Generates the tasks of a chaos run from its seed, and reads their effects (shell).
+"""Generates the tasks of a chaos run from its seed, and reads their effects.
 
 The handlers are in `handlers.py`. An effect is a line in a file, or a transfer between accounts (`bank.py`).
 """

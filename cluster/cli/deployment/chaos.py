@@ -1,4 +1,4 @@
-"""`quorate chaos`: injects faults into a temporary cluster under load, and checks the invariants (shell)."""
+"""`quorate chaos`: injects faults into a temporary cluster under load, and checks the invariants."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate demo`: runs a job on a local cluster, kills the leader, and verifies that no task is lost (shell).
+"""`quorate demo`: runs a job on a local cluster, kills the leader, and verifies that no task is lost.
 
 Each file of the standard library becomes one task. `quorate.cluster.local.audit` compares three sources that are
 independent of this program's counters: Kafka for submitted tasks, the ledger for executed tasks, and an SQLite file for

@@ -1,4 +1,4 @@
-"""Reloads handlers on every node of a cluster, and waits until the new code is live (shell)."""
+"""Reloads handlers on every node of a cluster, and waits until the new code is live."""
 
 from __future__ import annotations
 

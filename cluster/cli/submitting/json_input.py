@@ -1,4 +1,4 @@
-"""Parses the JSON that users give to commands: the arguments of a task, and the records of a task file (pure)."""
+"""Parses the JSON that users give to commands: the arguments of a task, and the records of a task file."""
 
 from __future__ import annotations
 

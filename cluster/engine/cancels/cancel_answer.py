@@ -1,4 +1,4 @@
-"""Decides the answer to a cancellation, once all nodes have acknowledged it or the wait has timed out (pure).
+"""Decides the answer to a cancellation, once all nodes have acknowledged it or the wait has timed out.
 
 The answer depends on the task's state:
 

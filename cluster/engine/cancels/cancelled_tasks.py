@@ -1,4 +1,4 @@
-"""Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation (pure).
+"""Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation.
 
 Queued tasks are withdrawn, and running tasks are interrupted. The node acknowledges a change once each of its keys is
 no longer in flight here or is known to keep running: a task that has not stopped within `STOP_WAIT_S` is reported as

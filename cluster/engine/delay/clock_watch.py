@@ -1,4 +1,4 @@
-"""Detects jumps of the wall clock, which make delayed tasks run early or late (pure)."""
+"""Detects jumps of the wall clock, which make delayed tasks run early or late."""
 
 from __future__ import annotations
 

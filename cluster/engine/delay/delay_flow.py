@@ -1,4 +1,4 @@
-"""Moves delayed tasks from tier to tier, and dispatches them when they are due (pure).
+"""Moves delayed tasks from tier to tier, and dispatches them when they are due.
 
 A *tier* is a Kafka topic in which every record waits equally long (`values/log/delay_tiers.py`).
 

@@ -1,4 +1,4 @@
-"""A heap of the tasks that are due soon, bounded in number and bytes (pure).
+"""A heap of the tasks that are due soon, bounded in number and bytes.
 
 Each heap item is one integer, `due_ms << 24 | slot`, so it costs 56 bytes and no objects are compared. When the heap is
 full, the caller stops reading. The remaining tasks stay in Kafka and are only late.

@@ -1,4 +1,4 @@
-"""Tracks due tasks that run on this node while their records are still on a delay tier (pure).
+"""Tracks due tasks that run on this node while their records are still on a delay tier.
 
 A tier's partition holds the tasks of all handlers, so one slow task must not hold back its committed offset for long.
 Tasks of one queue that start within a few seconds form a batch, which a `RecordPlace` identifies. After ten seconds, or

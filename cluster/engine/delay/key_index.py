@@ -1,4 +1,4 @@
-"""An index of the keys on the delay tiers, which a node builds as it searches them for queries (pure).
+"""An index of the keys on the delay tiers, which a node builds as it searches them for queries.
 
 Each partition is scanned once, in *chunks*. Only a bitmap of each chunk's keys is kept, at about two bytes per key. A
 later lookup rereads the chunk that contains the key. Chunks of completed records are dropped at the next query.

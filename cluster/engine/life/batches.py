@@ -1,4 +1,4 @@
-"""The batch shortcut of `TaskLife`: advances many claimed tasks together while nothing unusual happens to them (pure).
+"""The batch shortcut of `TaskLife`: advances many claimed tasks together while nothing unusual happens to them.
 
 A task is *undisturbed* as long as its first claim is granted, its run succeeds and its mark is accepted. Each method
 handles one event for the undisturbed tasks of a batch. It returns the other tasks, which go through the transition

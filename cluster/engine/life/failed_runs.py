@@ -1,4 +1,4 @@
-"""Converts a failed run into a `RunEnd` for `TaskLife`, and builds the retry or dead record that it asks for (pure).
+"""Converts a failed run into a `RunEnd` for `TaskLife`, and builds the retry or dead record that it asks for.
 
 The node and `quorate.testing` both use these functions.
 """

@@ -1,4 +1,4 @@
-"""The fast path: first runs of at-least-once tasks, from dispatch to completed offset, without a claim (pure).
+"""The fast path: first runs of at-least-once tasks, from dispatch to completed offset, without a claim.
 
     Delivered -> Run -> (Done) -> StoreResults? -> (Stored) -> Mark -> (Marked) -> Complete
     Delivered -> Run -> (RunAborted) -> GiveBack                           it did not start, or its outcome was lost

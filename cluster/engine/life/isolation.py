@@ -1,4 +1,4 @@
-"""Decides when the tasks that are suspected of killing their node may run (pure).
+"""Decides when the tasks that are suspected of killing their node may run.
 
 When a node dies, nothing records which of its tasks caused the death. A task that was in flight during two deaths is a
 *suspect*. If one more death would dead-letter a suspect, it runs *in isolation*: the node claims no other suspect beside

@@ -1,4 +1,4 @@
-"""Batches the claims and marks of many tasks into few ledger calls, and repeats each call until it is answered (pure).
+"""Batches the claims and marks of many tasks into few ledger calls, and repeats each call until it is answered.
 
 A task waits for its claim or release, so those are sent immediately, unless several such calls are already in flight.
 Other instructions are grouped, because a Raft entry costs as much as 400 keys in it. The first one after a pause is

@@ -1,4 +1,4 @@
-"""The part of `TaskLife` that handles events which affect many claimed tasks (pure).
+"""The part of `TaskLife` that handles events which affect many claimed tasks.
 
 These are a revoked partition, cancellations, a shutdown, a new session and a change of the lease. `events.py` describes
 each event.

@@ -1,4 +1,4 @@
-"""Decodes dispatched records, and decides which take the fast path and which are claimed (pure).
+"""Decodes dispatched records, and decides which take the fast path and which are claimed.
 
 A task is claimed if its guarantee requires it, if it is a retry, if the ledger already has an entry for its key, or if
 it may have started on another node. Usually a whole batch takes the fast path, which costs one pass over its columns.

@@ -1,4 +1,4 @@
-"""Builds the retry record and the attempt history of a failed run (pure).
+"""Builds the retry record and the attempt history of a failed run.
 
 A retry record is a copy of the task for a delay tier. It has `after` set to the failed attempt, the failure counts by
 rule, the number of uncounted attempts, and the history. The failure is reported to the ledger and the original offset

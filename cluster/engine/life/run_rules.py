@@ -1,4 +1,4 @@
-"""Decides whether a claimed task may start, and what follows from the end of its run (pure).
+"""Decides whether a claimed task may start, and what follows from the end of its run.
 
 This includes the recovery of a task whose node died between the effect and the mark. Under a claim of the current
 session, a task starts immediately, after a check, or not at all. A run is reported as ended only once it has stopped,

@@ -1,4 +1,4 @@
-"""The individual steps that `TaskLife` takes with a claimed task: calls to the ledger, the executor and Kafka (pure).
+"""The individual steps that `TaskLife` takes with a claimed task: calls to the ledger, the executor and Kafka.
 
 Each step leaves the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the
 steps.

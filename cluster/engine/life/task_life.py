@@ -1,4 +1,4 @@
-"""The state machine that takes a claimed task from record to completed offset, under all three guarantees (pure).
+"""The state machine that takes a claimed task from record to completed offset, under all three guarantees.
 
     record --> claim -> GO ------> run            exactly-once: check first, unless this is an undisturbed first run
                      -> RECOVER -> check          exactly-once: an earlier attempt may have taken effect

@@ -1,4 +1,4 @@
-"""Stores a node's claimed tasks by key, and their shared state: the session, its lease and cancellations (pure).
+"""Stores a node's claimed tasks by key, and their shared state: the session, its lease and cancellations.
 
 Nearly all tasks are *undisturbed*: the first claim is answered with GO, the run succeeds, and the mark is accepted.
 Such a task needs only a record and a state, because its attempt is 1 and its session is the current one. As soon as

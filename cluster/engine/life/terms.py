@@ -1,4 +1,4 @@
-"""Resolves a task's guarantee from its handler, the cluster's default and its submit options (pure).
+"""Resolves a task's guarantee from its handler, the cluster's default and its submit options.
 
 The node knows the handlers that its workers have declared. An unknown handler is treated as at-least-once unless the
 submit asked otherwise. That is safe, because a worker reports the handler as missing before anything runs, and the

@@ -1,4 +1,4 @@
-"""The timers of tasks that wait for their next check, and the backoff between checks that answer unknown (pure).
+"""The timers of tasks that wait for their next check, and the backoff between checks that answer unknown.
 
 Timers are never cancelled, so the caller must ignore an expired timer whose task no longer waits for that time.
 """

@@ -1,4 +1,4 @@
-"""Admission control: refuse new tasks of a handler whose own backlog is too large (pure).
+"""Admission control: refuse new tasks of a handler whose own backlog is too large.
 
     backlog_s = the handler's unfinished tasks x its mean run time / the slots of its lane on all nodes
 

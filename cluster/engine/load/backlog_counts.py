@@ -1,4 +1,4 @@
-"""The cluster's backlog, summed from what each node reports about its index (pure).
+"""The cluster's backlog, summed from what each node reports about its index.
 
 Reports are about a second old. While a partition changes hands, no node reports it, or its new owner has read only a
 part. The last complete counts then serve as a lower bound, so that tasks neither vanish nor count twice.

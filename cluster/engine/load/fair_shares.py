@@ -1,4 +1,4 @@
-"""Decides how much of a cluster-wide limit a node requests, and how much of it the node may use now (pure).
+"""Decides how much of a cluster-wide limit a node requests, and how much of it the node may use now.
 
 A node keeps its share while no other node needs more, so a steady load costs no Raft entries. When demand exceeds the
 limit, each node is entitled to an equal part. A node that holds more starts no tasks until enough have ended to release

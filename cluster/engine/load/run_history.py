@@ -1,4 +1,4 @@
-"""Keeps a node's run counts and durations for the last hour, in short periods (pure).
+"""Keeps a node's run counts and durations for the last hour, in short periods.
 
 The caller periodically passes in the totals since the node started, and the history stores their differences.
 """

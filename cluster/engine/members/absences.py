@@ -1,4 +1,4 @@
-"""Decides when an absent node loses its partitions (pure).
+"""Decides when an absent node loses its partitions.
 
 Reading a partition needs less proof than taking over a claim, so partitions move long before the session's lease ends.
 """

@@ -1,4 +1,4 @@
-"""Computes the cluster's current rates and totals from two consecutive samples of its nodes (pure)."""
+"""Computes the cluster's current rates and totals from two consecutive samples of its nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Balanced assignment of partition numbers to sessions, with as few moves as possible (pure).
+"""Balanced assignment of partition numbers to sessions, with as few moves as possible.
 
 This function is part of the replicated partitions table. Every node must get the same result for the same input, so a
 change to it needs a new command.

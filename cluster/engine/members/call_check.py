@@ -1,4 +1,4 @@
-"""Checks a submitted call against the signatures of its handler in the cluster, before the task is stored (pure)."""
+"""Checks a submitted call against the signatures of its handler in the cluster, before the task is stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds current and impending problems in the nodes' reports, and suggests a remedy for each (pure).
+"""Finds current and impending problems in the nodes' reports, and suggests a remedy for each.
 
 A finding with `is_wrong` prevents something from working or will lose data. The others are early warnings.
 """

@@ -1,4 +1,4 @@
-"""The handlers that the other nodes have, according to their status reports (pure).
+"""The handlers that the other nodes have, according to their status reports.
 
 Nodes need not have the same handlers.
 """

@@ -1,4 +1,4 @@
-"""Summarizes the cluster's health from the reports of its nodes, for `quorate status` (pure).
+"""Summarizes the cluster's health from the reports of its nodes, for `quorate status`.
 
 The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, and no upgrade is
 stalled. Dead tasks and possible double effects are reported, but do not count against it.

@@ -1,4 +1,4 @@
-"""A node's side of partition ownership: the partitions that it may read, and what it reports to the ledger (pure).
+"""A node's side of partition ownership: the partitions that it may read, and what it reports to the ledger.
 
 A *grant* is the ownership of one partition number for one epoch (`tables/partitions.py`). It ends on the node before
 its release is proposed, and an ended grant is never applied again. If the table still shows it, for example after the

@@ -1,4 +1,4 @@
-"""The status that each node sends to the others every second, outside the Raft log (pure).
+"""The status that each node sends to the others every second, outside the Raft log.
 
 It is JSON, so that neighboring versions can ignore what they do not know. Its size is bounded: a busy node reports only
 its oldest tasks, its newest progress and its largest queues by name.

@@ -1,4 +1,4 @@
-"""Decides whether a cluster may take over topics that another ledger has used (pure).
+"""Decides whether a cluster may take over topics that another ledger has used.
 
 It may when it is evidently the same deployment, because starting again with empty data directories is how a cluster
 recovers from a lost ledger. Anything else needs `--take-over-topics` with a token that names one owner record. A token

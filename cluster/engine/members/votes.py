@@ -1,4 +1,4 @@
-"""Decides changes to the voters: an odd number, at most seven, in which a non-voting node replaces a lost one (pure).
+"""Decides changes to the voters: an odd number, at most seven, in which a non-voting node replaces a lost one.
 
 Each permanently lost voter reduces the number of further failures that the cluster tolerates. If operators allow it,
 the leader first adds a connected node and then removes the absent one. The group is therefore never smaller than

@@ -1,4 +1,4 @@
-"""Derives a task's status from its claim in the ledger (pure).
+"""Derives a task's status from its claim in the ledger.
 
 The claim takes precedence over the nodes' reports, because a quorum agreed on it and the reports can be a second old.
 """

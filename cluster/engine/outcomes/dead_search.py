@@ -1,4 +1,4 @@
-"""Filters the records of the dead-letter topic for an operator's query (pure).
+"""Filters the records of the dead-letter topic for an operator's query.
 
 A record counts only if the ledger has marked its key as dead or abandoned. This excludes a task whose node died between
 the record and the mark, and that later succeeded. A record that is not a task has no mark, and is identified by its

@@ -1,4 +1,4 @@
-"""Explains a task's state in sentences, such as why it has not run or ran twice, for `quorate explain` (pure).
+"""Explains a task's state in sentences, such as why it has not run or ran twice, for `quorate explain`.
 
 Each sentence has a machine-readable *code*. The first says where the task is. The others give further obstacles and
 advice.

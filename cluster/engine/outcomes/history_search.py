@@ -1,4 +1,4 @@
-"""Filters the run history for a query, block by block, newest first (pure).
+"""Filters the run history for a query, block by block, newest first.
 
 A cursor is "OFFSET:ROW": the block at which the next page starts, and how many of its first runs are still to be
 searched. Any node can therefore continue a search that another node started.

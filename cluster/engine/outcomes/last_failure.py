@@ -1,4 +1,4 @@
-"""Adds a task's arguments and the error and traceback of its last failed attempt to its explanation (pure)."""
+"""Adds a task's arguments and the error and traceback of its last failed attempt to its explanation."""
 
 from __future__ import annotations
 

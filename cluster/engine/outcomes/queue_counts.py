@@ -1,4 +1,4 @@
-"""Counts each handler's waiting and running tasks, and determines why a queue is not moving (pure).
+"""Counts each handler's waiting and running tasks, and determines why a queue is not moving.
 
 The partition owners report the unfinished tasks, and every node reports the tasks that its workers are running. A task
 that is unfinished, not running and not in doubt is waiting, whether it is in its queue, held or about to start.

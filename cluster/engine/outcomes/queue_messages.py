@@ -1,4 +1,4 @@
-"""The messages with which a node asks the other nodes for their waiting and running tasks (pure).
+"""The messages with which a node asks the other nodes for their waiting and running tasks.
 
 They use the connections between nodes and may be lost. A reply names waiting tasks only by offset, and the asking node
 reads them from Kafka, so that large bodies do not delay Raft's messages.

@@ -1,4 +1,4 @@
-"""A node's index of task results: the newest values, the locations of older ones, and the expired keys (pure).
+"""A node's index of task results: the newest values, the locations of older ones, and the expired keys.
 
 Results are available for `ttl_s`. The newest values are cached. For the others, the index stores which *chunk* of the
 topic contains them, at a few bytes per key, and a lookup reads that chunk.

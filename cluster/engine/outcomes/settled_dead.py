@@ -1,4 +1,4 @@
-"""Tracks which dead-letter records are *settled*, which means that an operator has retried or discarded them (pure).
+"""Tracks which dead-letter records are *settled*, which means that an operator has retried or discarded them.
 
 Keys are kept in bitmaps, so a million settled tasks cost little memory. Only the topic records how each was settled.
 """

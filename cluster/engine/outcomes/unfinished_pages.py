@@ -1,4 +1,4 @@
-"""Selects, orders and pages the lists of unfinished tasks (pure).
+"""Selects, orders and pages the lists of unfinished tasks.
 
 Running tasks are ordered by key and delayed tasks by due time, so their cursor is the last position of a page. Waiting
 tasks are merged from the partitions by submit time, and their cursor has the next offset of each partition.

@@ -1,4 +1,4 @@
-"""Tracks when each schedule is next due, in a heap, so that schedules that are not due cost nothing (pure)."""
+"""Tracks when each schedule is next due, in a heap, so that schedules that are not due cost nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Computes the fire times of a cron expression, an interval or a one-time schedule (pure).
+"""Computes the fire times of a cron expression, an interval or a one-time schedule.
 
 Times are Unix milliseconds. The `cronsim` library interprets cron expressions like Debian's cron, including daylight
 saving: a daily time that the clocks skip fires right after the jump, and one that occurs twice fires only the first

@@ -1,4 +1,4 @@
-"""Decides which past fire times are fired or skipped, and which firings may be stored now (pure).
+"""Decides which past fire times are fired or skipped, and which firings may be stored now.
 
 A fire time is *late* while it waits for a leader or for Kafka, and *missed* after `LATE_MS`. The misfire policy does
 not apply to late fire times, because a leader change takes seconds. Once one fire time is missed, the policy applies to

@@ -1,4 +1,4 @@
-"""Validates and normalizes a schedule (pure)."""
+"""Validates and normalizes a schedule."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds a page of the schedule list, with the upcoming fire times of each schedule (pure)."""
+"""Builds a page of the schedule list, with the upcoming fire times of each schedule."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tables that a node adds to the ledger, for code that opens a stored ledger without a node (pure)."""
+"""The tables that a node adds to the ledger, for code that opens a stored ledger without a node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The replicated table of pending cancellations, and of the sessions that have acknowledged them (pure).
+"""The replicated table of pending cancellations, and of the sessions that have acknowledged them.
 
 The first run of an at-least-once task starts without a claim, so a mark alone could report a running task as cancelled.
 A key therefore first becomes *unwanted*. A node that has applied this change starts no unwanted task, and withdraws or

@@ -1,4 +1,4 @@
-"""The replicated cluster version, which records that the cluster has switched to the task topic (pure).
+"""The replicated cluster version, which records that the cluster has switched to the task topic.
 
 The version only ever rises. Until it is set, the table is left out of snapshots, so that version 0.2 can read them.
 From then on, nodes of older versions are refused when they connect.

@@ -1,4 +1,4 @@
-"""The list in which the order table (`task_order.py`) stores the task keys of one order key (pure).
+"""The list in which the order table (`task_order.py`) stores the task keys of one order key.
 
 It is packed into bytes, so that searching and copying it creates no Python objects.
 """

@@ -1,4 +1,4 @@
-"""Decides which of this node's labels have changed enough to be replicated (pure).
+"""Decides which of this node's labels have changed enough to be replicated.
 
 A *label* is a handler's measured cost and the lane that follows from it. A change matters if it can affect another
 node's decisions: the lane is new or different, the mean has doubled or halved, or the sample count, which is the

@@ -1,4 +1,4 @@
-"""The operators' settings that decide whether a task may run: pauses, purges, renames and tenant limits (pure).
+"""The operators' settings that decide whether a task may run: pauses, purges, renames and tenant limits.
 
 The value is replaced as a whole when the limits change, so a reader always sees one consistent state.
 """

@@ -1,4 +1,4 @@
-"""The leader's cleanup of the order table in `task_order.py` (pure).
+"""The leader's cleanup of the order table in `task_order.py`.
 
 It proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks.
 """

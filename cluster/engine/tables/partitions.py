@@ -1,4 +1,4 @@
-"""The replicated table that assigns partition numbers to sessions (pure).
+"""The replicated table that assigns partition numbers to sessions.
 
 Sessions volunteer, and every command ends with a rebalance. A number changes hands only when its owner has released
 it, has been evicted, or has lost its session. Each grant has a new epoch.

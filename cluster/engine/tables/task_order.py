@@ -1,4 +1,4 @@
-"""The replicated table that decides in which order the tasks of an order key run (pure).
+"""The replicated table that decides in which order the tasks of an order key run.
 
 For each *order* (the digest of an order key), it lists the keys of the tasks. A task may start when every key before it
 is executed. Kafka cannot provide this order, because retries and copies move records, and a key's tasks lie in any

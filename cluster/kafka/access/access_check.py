@@ -1,4 +1,4 @@
-"""Diagnoses within seconds why a secured Kafka rejects a node (shell).
+"""Diagnoses within seconds why a secured Kafka rejects a node.
 
 The client library retries forever and reports only that no broker answers. The broker's reason arrives separately, in
 error events, which are collected here. A refusal that persists on a second try is a settings error, not an outage.

@@ -1,4 +1,4 @@
-"""Retries Kafka requests while a partition leader or group coordinator is moving (shell).
+"""Retries Kafka requests while a partition leader or group coordinator is moving.
 
 After a broker starts or fails, or a topic is created, a broker may briefly answer that it is not the leader or
 coordinator. The client library finds the right broker in the meantime.

@@ -1,4 +1,4 @@
-"""A Kafka consumer that is created on first use and can be closed while idle (shell).
+"""A Kafka consumer that is created on first use and can be closed while idle.
 
 Each consumer costs at least four threads and two connections, so a node does not keep one for occasional requests.
 """

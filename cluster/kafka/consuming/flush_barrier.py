@@ -1,4 +1,4 @@
-"""Delays offset commits until the corresponding marks are on disk, for `--sync interval` (shell).
+"""Delays offset commits until the corresponding marks are on disk, for `--sync interval`.
 
 In that mode a mark is acknowledged before it is on disk. If its offset were committed immediately and all nodes lost
 power within the interval, the task would be neither marked nor delivered again. An offset is therefore committed only

@@ -1,4 +1,4 @@
-"""Tracks the leader epochs of the records that were read from one partition (pure).
+"""Tracks the leader epochs of the records that were read from one partition.
 
 The epoch is committed with an offset, so that the next consumer can detect that a later leader truncated the log.
 Without it, that consumer would start at the offset and skip new records. An epoch that is too high is harmless, and one

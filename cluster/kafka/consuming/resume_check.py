@@ -1,4 +1,4 @@
-"""Checks whether a newly assigned partition was truncated since its offset was committed (shell).
+"""Checks whether a newly assigned partition was truncated since its offset was committed.
 
 A committed offset carries the leader epoch of the record before it. The client library compares that epoch with the log
 only after an explicit seek, and then rewinds to the truncation point. If the first record that is read has the

@@ -1,4 +1,4 @@
-"""Detects log truncation, which happens when a lagging broker becomes the leader of a partition (pure).
+"""Detects log truncation, which happens when a lagging broker becomes the leader of a partition.
 
 New records then reuse the offsets of lost ones. Offsets alone cannot distinguish them from records that are read twice,
 but the leader epoch can, because it only increases.

@@ -1,4 +1,4 @@
-"""Reads the records at chosen offsets, which may be far apart (shell)."""
+"""Reads the records at chosen offsets, which may be far apart."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the offsets that were committed to a group, without joining it (shell)."""
+"""Reads the offsets that were committed to a group, without joining it."""
 
 from __future__ import annotations
 

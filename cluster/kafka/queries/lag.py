@@ -1,4 +1,4 @@
-"""Reads the consumer lag of topics, and where their partitions begin and end (shell).
+"""Reads the consumer lag of topics, and where their partitions begin and end.
 
 An `AdminClient` must not be used for this, because it can crash the process: when asked for committed offsets while the
 coordinator is starting or moving (librdkafka issue 5040), and when asked for the ends of partitions whose leader it

@@ -1,4 +1,4 @@
-"""Reads the records of unfinished tasks directly from Kafka, without asking the nodes that own them (shell).
+"""Reads the records of unfinished tasks directly from Kafka, without asking the nodes that own them.
 
 A record is unfinished if it is at or above the committed offset, and no checkpoint shows it as finished.
 

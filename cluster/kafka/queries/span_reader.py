@@ -1,4 +1,4 @@
-"""Reads given offset ranges of partitions once, without joining a consumer group (shell)."""
+"""Reads given offset ranges of partitions once, without joining a consumer group."""
 
 from __future__ import annotations
 

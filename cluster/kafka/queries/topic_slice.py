@@ -1,4 +1,4 @@
-"""Reads a topic page by page, for searches (shell).
+"""Reads a topic page by page, for searches.
 
 A cursor has the form "PARTITION:OFFSET". Partitions are read one after another, each up to the end that it had when the
 call started. No state is kept between calls, so any node can continue from another node's cursor.

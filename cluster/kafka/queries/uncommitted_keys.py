@@ -1,4 +1,4 @@
-"""Finds the keys of all tasks that would be read again if all nodes died now (shell)."""
+"""Finds the keys of all tasks that would be read again if all nodes died now."""
 
 from __future__ import annotations
 

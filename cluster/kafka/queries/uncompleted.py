@@ -1,4 +1,4 @@
-"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored (shell)."""
+"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored."""
 
 from __future__ import annotations
 

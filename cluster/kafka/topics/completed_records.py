@@ -1,4 +1,4 @@
-"""Decides which committed records may be deleted, so that Kafka's disks do not fill up (pure).
+"""Decides which committed records may be deleted, so that Kafka's disks do not fill up.
 
 The task of a committed record has been marked as executed or written elsewhere. The record is still kept for some
 minutes, so that operators can inspect recent tasks.

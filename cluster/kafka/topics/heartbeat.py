@@ -1,4 +1,4 @@
-"""Shows other clusters that nodes are running on a prefix (shell).
+"""Shows other clusters that nodes are running on a prefix.
 
 Each node regularly commits an offset of the owner topic to the group of the same name, so nothing grows. The commit's
 metadata lists the running nodes as `ID:BEAT` entries. A node changes its own entry, drops entries that have been silent

@@ -1,4 +1,4 @@
-"""Creates and configures a cluster's topics, and deletes records, with Kafka's admin client (shell)."""
+"""Creates and configures a cluster's topics, and deletes records, with Kafka's admin client."""
 
 from __future__ import annotations
 

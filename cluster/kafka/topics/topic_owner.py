@@ -1,4 +1,4 @@
-"""Reads the owner topic (`owner_record.py`), and looks for other signs that a cluster uses the topics (shell)."""
+"""Reads the owner topic (`owner_record.py`), and looks for other signs that a cluster uses the topics."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defines the settings that each topic should have, and which of them a node can do without (pure).
+"""Defines the settings that each topic should have, and which of them a node can do without.
 
 Managed services and company policies reject some settings, and Kafka applies a request to a topic all or nothing. The
 settings are therefore requested in separate steps, so that a rejected one does not take the others with it.

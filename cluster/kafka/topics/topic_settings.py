@@ -1,4 +1,4 @@
-"""Reads and changes topic settings, even of topics that Quorate did not create (shell).
+"""Reads and changes topic settings, even of topics that Quorate did not create.
 
 A broker's defaults may delete queued tasks by age or size. `topic_rules.py` defines what the topics need. If Kafka
 rejects a change, the node reports the command for the Kafka administrator.

@@ -1,4 +1,4 @@
-"""Compares a cluster's topics with the required configuration, and lists the commands that fix them (shell).
+"""Compares a cluster's topics with the required configuration, and lists the commands that fix them.
 
 Nothing is changed here. Nodes create and repair topics if they are allowed to (`topic_admin.py`).
 """

@@ -1,4 +1,4 @@
-"""The Kafka producer of a node, which reports the outcome of each record to a callback (shell).
+"""The Kafka producer of a node, which reports the outcome of each record to a callback.
 
 The module also has a consumer for whole topics, and the in-process broker that the demo uses.
 """

@@ -1,4 +1,4 @@
-"""Writes records to Kafka, and retries forever until they are acknowledged (shell).
+"""Writes records to Kafka, and retries forever until they are acknowledged.
 
 The caller passes a *context* with each batch, and gets it back with the indexes of the acknowledged records.
 Records that depend on a write stay uncompleted until then.

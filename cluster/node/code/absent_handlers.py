@@ -1,4 +1,4 @@
-"""Remembers the handlers of remote workers across a restart of the node (shell).
+"""Remembers the handlers of remote workers across a restart of the node.
 
 Their submits are then accepted before any worker has connected, so that an autoscaler can start the first worker.
 """

@@ -1,4 +1,4 @@
-"""Loads, reloads and disables a node's handler sources (shell).
+"""Loads, reloads and disables a node's handler sources.
 
 Disabled sources are recorded in the replicated limits, so they stay disabled on every node and across restarts. If a
 plugin changes while it is disabled, the new version is loaded when it is enabled again.

@@ -1,4 +1,4 @@
-"""Exchanges lane labels between this node's executor and the ledger (shell).
+"""Exchanges lane labels between this node's executor and the ledger.
 
 A label is the lane, such as `cpu-short`, that a node has learned for a handler by measuring its runs. The `labels`
 thread passes the cluster's labels to the executor when the table changes, and proposes the executor's new labels once

@@ -1,4 +1,4 @@
-"""Reports the tasks that wait for a handler that no node has, and renames such handlers (shell).
+"""Reports the tasks that wait for a handler that no node has, and renames such handlers.
 
 A rename is stored in the replicated limits, so it applies on every node, and also to later submits with the old name.
 """

@@ -1,4 +1,4 @@
-"""Finds the due time of a delayed task by scanning the delay tiers in Kafka, which any node can do (shell).
+"""Finds the due time of a delayed task by scanning the delay tiers in Kafka, which any node can do.
 
 A lookup indexes the records that were not read before. The index is dropped a minute after the last lookup, so it costs
 nothing while idle. If there are too many records to read in time, the answer is marked as incomplete and the next

@@ -1,4 +1,4 @@
-"""Lists delayed tasks by due time, reading the delay tiers on request (shell).
+"""Lists delayed tasks by due time, reading the delay tiers on request.
 
 The shortest tiers are read first, so the earliest tasks are found even if there are too many records to read them all.
 """

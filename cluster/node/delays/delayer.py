@@ -1,4 +1,4 @@
-"""The thread that reads this node's partitions of the delay tiers, and releases tasks when they are due (shell).
+"""The thread that reads this node's partitions of the delay tiers, and releases tasks when they are due.
 
 A delay tier is a Kafka topic in which every record waits equally long. `engine/delay/delay_flow.py` decides what
 happens next: a record moves to a shorter tier or to the task topic, or a short task is offered directly to this node's

@@ -1,4 +1,4 @@
-"""Runs delayed tasks and retries before their due time (shell).
+"""Runs delayed tasks and retries before their due time.
 
 A record cannot be removed from a delay tier, so it is *replaced*: a copy that is due now is stored, under a binding in
 the ledger that names the old record. The binding is confirmed once all replicas have the copy. From then on, every node

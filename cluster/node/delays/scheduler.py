@@ -1,4 +1,4 @@
-"""Fires schedules while this node is the leader (shell).
+"""Fires schedules while this node is the leader.
 
 The `schedules` thread follows the schedules table. When a schedule is due, it reserves keys and proposes the firings.
 It then stores the unconfirmed firings in Kafka and confirms them. Any step may be interrupted, and this node or the

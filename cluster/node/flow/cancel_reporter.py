@@ -1,4 +1,4 @@
-"""Withdraws cancelled tasks from the executor, and reports to the ledger when that is done (shell).
+"""Withdraws cancelled tasks from the executor, and reports to the ledger when that is done.
 
 The flow thread owns the reporter. It takes a snapshot of the cancelled keys at the start of each turn, and calls `turn`
 after all of that turn's tasks have reached the executor. No task can therefore start after its cancellation was

@@ -1,4 +1,4 @@
-"""Feeds events to `TaskLife` and carries out its instructions, for tasks that need a claim (shell).
+"""Feeds events to `TaskLife` and carries out its instructions, for tasks that need a claim.
 
 The flow thread owns this object, and calls `turn` after each batch of events. Ledger calls go through `LedgerCalls`,
 checks and runs go to the executor, and Kafka writes go through `ReliableStore`. Claimed runs are interrupted two

@@ -1,4 +1,4 @@
-"""Counts failures by handler, and logs a warning for each retried run and an error for each dead task (shell).
+"""Counts failures by handler, and logs a warning for each retried run and an error for each dead task.
 
 The log is rate-limited, and reports how many lines were suppressed.
 """

@@ -1,4 +1,4 @@
-"""Carries out the instructions of `FastPath`, and feeds marks and Kafka's acknowledgments back to it (shell).
+"""Carries out the instructions of `FastPath`, and feeds marks and Kafka's acknowledgments back to it.
 
 The fast path runs the first attempt of an at-least-once task, which needs no claim. The flow thread owns this object.
 It handles up to a hundred thousand tasks per second, so it works in batches wherever it can.

@@ -1,4 +1,4 @@
-"""The one thread that owns a node's queues and its tasks in flight (shell).
+"""The one thread that owns a node's queues and its tasks in flight.
 
 It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from
 the scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor. Each

@@ -1,4 +1,4 @@
-"""The flow thread's only input queue. Any thread may add to it, and adding never waits (shell)."""
+"""The flow thread's only input queue. Any thread may add to it, and adding never waits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Buffers finished runs for the history until another thread stores them (shell).
+"""Buffers finished runs for the history until another thread stores them.
 
 Most entries come from the flow thread. All failures are kept. Successful runs can reach a hundred thousand per second,
 so they are sampled with a token bucket, which spreads them over time and keeps a burst of a few thousand whole. Runs

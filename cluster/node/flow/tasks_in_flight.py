@@ -1,4 +1,4 @@
-"""The tasks that were dispatched to this node, from their delivery until they are completed or given back (shell).
+"""The tasks that were dispatched to this node, from their delivery until they are completed or given back.
 
 Two state machines share them, and no key is in both: first runs of at-least-once tasks are in `FastPath`, and all
 others in `TaskLife`. The flow thread owns this object.

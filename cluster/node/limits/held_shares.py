@@ -1,4 +1,4 @@
-"""Tracks the shares of cluster-wide limits that the ledger has granted to this node (shell).
+"""Tracks the shares of cluster-wide limits that the ledger has granted to this node.
 
 The ledger ensures that the shares never add up to more than the total. Only one request is outstanding at a time, so
 that a late request cannot take effect after its successor.

@@ -1,4 +1,4 @@
-"""Leases this node's shares of per-tenant limits from the ledger while tasks run or are about to (shell).
+"""Leases this node's shares of per-tenant limits from the ledger while tasks run or are about to.
 
 The ledger holds at most a thousand names of shared totals. Unused shares are therefore returned immediately, before
 more are requested. `TenantShares.next_request` chooses the content of each request.

@@ -1,4 +1,4 @@
-"""Arranges for this node's session to be closed as soon as its process dies (shell).
+"""Arranges for this node's session to be closed as soon as its process dies.
 
 A node's claims normally stay valid until its lease ends. However, the executor's fork server briefly outlives the node.
 Once the kernel reports that the node and all its runners are gone, the fork server executes `client/last_will.py`. That

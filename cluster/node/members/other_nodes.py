@@ -1,4 +1,4 @@
-"""Provides the latest status of the other nodes, and the handlers that they have (shell)."""
+"""Provides the latest status of the other nodes, and the handlers that they have."""
 
 from __future__ import annotations
 

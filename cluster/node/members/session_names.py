@@ -1,4 +1,4 @@
-"""Resolves a session to the name of its node, or else to its address (pure)."""
+"""Resolves a session to the name of its node, or else to its address."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Switches the cluster to the task topic, once, when no node of version 0.1 or 0.2 needs the old topics (shell).
+"""Switches the cluster to the task topic, once, when no node of version 0.1 or 0.2 needs the old topics.
 
 Until the switch, an upgraded node accepts submits but runs nothing, and can still be rolled back. The leader switches
 as soon as every node is connected and upgraded. A cluster that cannot have old nodes does not wait for absent ones.

@@ -1,4 +1,4 @@
-"""Cancels tasks: records the request, waits for every node to acknowledge it, and marks those not running (shell).
+"""Cancels tasks: records the request, waits for every node to acknowledge it, and marks those not running.
 
 `tables/cancels.py` explains this order, and `cancels/cancel_answer.py` determines the result. If this node fails
 partway, the tasks still never start, and repeating the call on any node completes the cancellation.

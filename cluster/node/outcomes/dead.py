@@ -1,4 +1,4 @@
-"""Lists the dead-letter queue page by page, and retries or discards its tasks in bulk (shell).
+"""Lists the dead-letter queue page by page, and retries or discards its tasks in bulk.
 
 A retry is a new task with its own key and with `retry_of` in its envelope. The new key is bound to the dead key in the
 ledger before the task is stored, and the dead task is *settled* last: a record in the dead-letter topic says that it

@@ -1,4 +1,4 @@
-"""Lists tasks that are in doubt, and records an operator's decision about them (shell).
+"""Lists tasks that are in doubt, and records an operator's decision about them.
 
 A task is in doubt when its check cannot determine whether an attempt took effect. Only an operator ends that state:
 *executed* marks the task as done, and *retry* runs it again without a check. Meanwhile its record stays in the log and

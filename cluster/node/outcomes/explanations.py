@@ -1,4 +1,4 @@
-"""Gathers the facts about a task that `explanation.py` turns into sentences (shell)."""
+"""Gathers the facts about a task that `explanation.py` turns into sentences."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stores finished runs in the history topic once a second, and searches that topic (shell).
+"""Stores finished runs in the history topic once a second, and searches that topic.
 
 The history is in Kafka, so any node can answer for the whole cluster. A call searches from the newest record backward
 for a few seconds at most, and returns a cursor for the next call.

@@ -1,4 +1,4 @@
-"""Reads the results and dead-letter topics on every node, and answers queries from an index of them (shell).
+"""Reads the results and dead-letter topics on every node, and answers queries from an index of them.
 
 Results are stored in Kafka, so they outlive every node. `result_index.py` describes what a node keeps in memory. For
 dead tasks, the reader tracks which exist, which are settled, and where the newest are stored. A record with `FLOOR_KEY`

@@ -1,4 +1,4 @@
-"""Deletes old dead-letter records that were retried or discarded, so that Kafka's disks do not fill up (shell)."""
+"""Deletes old dead-letter records that were retried or discarded, so that Kafka's disks do not fill up."""
 
 from __future__ import annotations
 

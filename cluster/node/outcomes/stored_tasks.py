@@ -1,4 +1,4 @@
-"""Finds the records of unfinished tasks in Kafka (shell).
+"""Finds the records of unfinished tasks in Kafka.
 
 The key determines the partition, so that partition of each topic is read first, from its committed offset. The others
 follow as time allows, because partitions may have been added and earlier versions moved records between them.

@@ -1,4 +1,4 @@
-"""Keeps the progress of running tasks and the captured output of finished ones (shell).
+"""Keeps the progress of running tasks and the captured output of finished ones.
 
 The executor's thread writes and API calls read. Both collections are bounded and drop their oldest entries first.
 """

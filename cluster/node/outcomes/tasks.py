@@ -1,4 +1,4 @@
-"""Determines task states from the ledger, this node's tasks in flight and the other nodes' statuses (shell)."""
+"""Determines task states from the ledger, this node's tasks in flight and the other nodes' statuses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds this node's reply to a query about waiting or running tasks, from its index and its executor (shell).
+"""Builds this node's reply to a query about waiting or running tasks, from its index and its executor.
 
 The bounds keep a reply below the size limit of a message between nodes.
 """

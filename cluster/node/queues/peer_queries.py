@@ -1,4 +1,4 @@
-"""Queries all connected nodes for their tasks, and answers their queries (shell).
+"""Queries all connected nodes for their tasks, and answers their queries.
 
 A client can therefore list the whole cluster's tasks through any one node.
 """

@@ -1,4 +1,4 @@
-"""Reads the records of waiting tasks from Kafka, at the offsets that the partition owners have reported (shell)."""
+"""Reads the records of waiting tasks from Kafka, at the offsets that the partition owners have reported."""
 
 from __future__ import annotations
 

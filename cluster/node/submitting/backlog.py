@@ -1,4 +1,4 @@
-"""Counts the cluster's backlog from the nodes' statuses, and passes it to admission control (shell)."""
+"""Counts the cluster's backlog from the nodes' statuses, and passes it to admission control."""
 
 from __future__ import annotations
 

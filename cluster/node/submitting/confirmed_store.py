@@ -1,4 +1,4 @@
-"""Stores tasks that have a unique value or an order key: in the ledger, then in Kafka, and then confirmed (shell).
+"""Stores tasks that have a unique value or an order key: in the ledger, then in Kafka, and then confirmed.
 
 The ledger binds a value to the first key that asks for it. A submit that finds the value bound but unconfirmed stores
 the record again under the winning key, because the first submitter may have died and two records with one key are one

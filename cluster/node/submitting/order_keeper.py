@@ -1,4 +1,4 @@
-"""On the leader, periodically cleans up the ledger's table of tasks with an order key (shell).
+"""On the leader, periodically cleans up the ledger's table of tasks with an order key.
 
 `engine/tables/order_upkeep.py` decides which commands to propose.
 """

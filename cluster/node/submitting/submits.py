@@ -1,4 +1,4 @@
-"""Accepts new tasks: each is either refused with a reason, or gets a key and is stored in Kafka (shell).
+"""Accepts new tasks: each is either refused with a reason, or gets a key and is stored in Kafka.
 
 Most calls have one handler, kind and priority, so validation, admission and the record header are computed once per
 combination. Tasks with a `unique` value or an order key go through `confirmed_store.py`. Delayed tasks are stored in the

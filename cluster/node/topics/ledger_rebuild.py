@@ -1,4 +1,4 @@
-"""Rebuilds a new or restored ledger from what Kafka still has, before the cluster reads its first task (shell).
+"""Rebuilds a new or restored ledger from what Kafka still has, before the cluster reads its first task.
 
 Results show which tasks are done, the dead-letter topic which are dead, and the history adds tasks that returned
 nothing, were cancelled or expired. The first mark of a key is final, so the order of the sources is their priority: a

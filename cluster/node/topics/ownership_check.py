@@ -1,4 +1,4 @@
-"""Predicts whether a node would refuse to start because its Kafka topics belong to another cluster (shell).
+"""Predicts whether a node would refuse to start because its Kafka topics belong to another cluster.
 
 This is the read-only version of the check in `topics_owner.py`, for a node that is not running.
 """

@@ -1,4 +1,4 @@
-"""Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else (shell).
+"""Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else.
 
 Every node checks the topics' settings once. The leader also keeps the owner record current, counts the delayed tasks
 and deletes old dead-letter records.

@@ -1,4 +1,4 @@
-"""Makes sure that the topics belong to this cluster before the node reads or changes them (shell).
+"""Makes sure that the topics belong to this cluster before the node reads or changes them.
 
 A cluster has an identity in its ledger, and records it in the owner topic with the addresses of its nodes. If another
 identity is recorded there, either two clusters were given the same prefix or this cluster has lost its ledger.

@@ -1,4 +1,4 @@
-"""The roles of API tokens, and the role that each call requires (pure).
+"""The roles of API tokens, and the role that each call requires.
 
 The token file has one line per token: ROLE NAME TOKEN. Each role includes the lower ones. NAME appears in the log.
 """

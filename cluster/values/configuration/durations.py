@@ -1,4 +1,4 @@
-"""The duration syntax of command-line options, settings and task files (pure)."""
+"""The duration syntax of command-line options, settings and task files."""
 
 from __future__ import annotations
 

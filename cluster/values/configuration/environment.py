@@ -1,4 +1,4 @@
-"""Detects environment variables that look like misspelled settings (pure)."""
+"""Detects environment variables that look like misspelled settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The broker addresses and client properties from which all of a node's Kafka clients are created (pure).
+"""The broker addresses and client properties from which all of a node's Kafka clients are created.
 
 Passwords are held as plain text, because the client library requires it. They appear neither in `repr` nor in messages
 that have passed through `without_secrets`.

@@ -1,4 +1,4 @@
-"""How a handler reaches the node that runs it: the values, and the environment variables that carry them (pure).
+"""How a handler reaches the node that runs it: the values, and the environment variables that carry them.
 
 These variables are separate from `QUORATE_API` and its credentials, so that a client with the address of another
 cluster never uses them.

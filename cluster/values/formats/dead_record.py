@@ -1,4 +1,4 @@
-"""The records of the dead-letter topic and their encoding (pure).
+"""The records of the dead-letter topic and their encoding.
 
 A *dead record* is msgpack `[reason, original record, details]`; older ones have no details. A *settlement* is a msgpack
 map with the same Kafka key, written when an operator retries the task under a new key or discards it. It follows the

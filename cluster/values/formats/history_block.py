@@ -1,4 +1,4 @@
-"""A record of `<prefix>.history`: the runs that ended on one node within about a second (pure).
+"""A record of `<prefix>.history`: the runs that ended on one node within about a second.
 
 Layout: two magic bytes, a version byte, then msgpack `[index, columns]`. The *index* has the node, the numbers of
 recorded and omitted runs, the ranges of times and keys, the handlers and the states. A search can therefore skip most

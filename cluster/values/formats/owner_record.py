@@ -1,4 +1,4 @@
-"""The records of `<prefix>.cluster`, which say which cluster owns the topics of a prefix (pure).
+"""The records of `<prefix>.cluster`, which say which cluster owns the topics of a prefix.
 
 A record counts only if it names the offset of the record that counted before it. So when two clusters take the topics
 at the same time, one wins and all readers agree which. A cluster also writes a record when its nodes change.

@@ -1,4 +1,4 @@
-"""The delay tiers: which tier a record waits in, and when it leaves (pure).
+"""The delay tiers: which tier a record waits in, and when it leaves.
 
 A tier is a topic in which every record waits equally long: 15 s, one minute, four minutes, and so on up to eleven days.
 The head of a partition is therefore always the next to leave, and a consumer need not read the records behind it. A

@@ -1,4 +1,4 @@
-"""The OpenAPI document of the HTTP API (pure). Its options, states and error codes derive from their definitions."""
+"""The OpenAPI document of the HTTP API. Its options, states and error codes derive from their definitions."""
 
 from __future__ import annotations
 

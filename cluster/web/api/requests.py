@@ -1,4 +1,4 @@
-"""Parses the requests of the HTTP API (pure). Every function raises `Refused` for invalid input."""
+"""Parses the requests of the HTTP API. Every function raises `Refused` for invalid input."""
 
 from __future__ import annotations
 

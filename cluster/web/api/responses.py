@@ -1,4 +1,4 @@
-"""Builds the responses of the HTTP API (pure). `openapi.py` describes them.
+"""Builds the responses of the HTTP API. `openapi.py` describes them.
 
 Keys are strings, because JavaScript rounds integers above 2**53.
 """

@@ -1,4 +1,4 @@
-"""The routes of the HTTP API (shell).
+"""The routes of the HTTP API.
 
 Each request becomes a call of the ordinary client with the caller's token, so validation, limits, deduplication and
 failover are those of gRPC. The web UI's cookie is never accepted, because browsers attach it without being asked.
