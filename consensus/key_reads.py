@@ -1,5 +1,10 @@
 """The methods of `KeyService` that read the local replica. They never wait, and the replica may lag.
 
+`KeyService` is one member of the Raft group that replicates the *ledger*. A *key* is the integer ID of a task. The
+ledger records which keys have been executed, and which are *claimed* by a node's *session*, giving that node the right
+to run them. A key is *in doubt* if it is unknown whether its task had its effect. A *binding* ties an idempotency key
+("unique value") to a key. A *barrier* is a command that changes nothing.
+
 Any thread may read while the Raft thread applies entries. Each read consists of a few operations that are atomic under
 the GIL, and the tables never mutate a value that they have returned. Separate reads may see different states. A read
 after a barrier sees everything that was committed before the barrier.
@@ -154,7 +159,7 @@ class KeyReads:
             The claims, in no particular order.
         """
         claims, keys = self._started().ledger.claims, arguments.keys(keys)
-        if len(claims) < len(keys) // 4:
+        if len(claims) < len(keys) // 4:  # scanning a few claims is cheaper than looking up many keys
             wanted = set(keys)
             return [claim for claim in claims.all() if claim.key in wanted]
         return [claim for claim in claims.read(keys) if claim is not None]
@@ -177,6 +182,7 @@ class KeyReads:
     def members(self) -> tuple[str, ...]:
         """Return the sorted addresses of the voting members, as of the last committed membership change."""
         raft = self._started()
+        # The ledger lists no members until the first membership change.
         return raft.ledger.members.nodes or raft.replica.raft.library.members
 
     def nodes(self) -> list[str]:

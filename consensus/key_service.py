@@ -1,6 +1,10 @@
 """The public `KeyService`: starting, stopping and membership changes.
 
-Its replicated calls are in `key_calls.py`, and its reads of the local replica are in `key_reads.py`. The ledger and the
+The service replicates the *ledger* with Raft. A *key* is the integer ID of a task. A *claim* is the right to run a key,
+and belongs to a node's *session*, which stays open while the node renews its lease. A *barrier* is a command that
+changes nothing; once it returns, the local replica has every earlier change.
+
+The replicated calls are in `key_calls.py`, and the reads of the local replica are in `key_reads.py`. The ledger and the
 log belong to the thread in `replica/raft_thread.py`.
 """
 
@@ -37,7 +41,7 @@ from quorate.consensus.transport.resolver import split_address
 MEMBERSHIP_TIMEOUT_S = 15.0  # a new node must catch up, possibly from a snapshot, before it is added
 HAND_OVER_S = 1.0
 
-GroupEdit = Callable[[set[str]], set[str]]
+GroupEdit = Callable[[set[str]], set[str]]  # takes the current members and returns the new ones
 
 
 class KeyService(KeyCalls, KeyReads):
@@ -227,7 +231,7 @@ class KeyService(KeyCalls, KeyReads):
         if self._raft is None:
             return NOT_HELD
         held = self._raft.replica.lease.held
-        return held if held[0] == self._raft.session else NOT_HELD
+        return held if held[0] == self._raft.session else NOT_HELD  # `held` is (session, until)
 
     def send(self, peer: str, data: bytes) -> None:
         """Send a message to a connected node's `on_message`, outside the Raft log. This never waits.
@@ -330,6 +334,7 @@ class KeyService(KeyCalls, KeyReads):
         return self._started().hand_over(arguments.text("successor", successor), arguments.timeout(timeout_s))
 
     def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
+        """Catch up with the current members, apply `edit` to them, and wait until the change is committed."""
         deadline = time.monotonic() + arguments.timeout(timeout_s)
         with _before_any_change():
             self.barrier(timeout_s=timeout_s)
@@ -368,6 +373,7 @@ def _removing(node: str) -> GroupEdit:
 
 
 def _check_address(address: str, failure: str) -> None:
+    """Raise `InvalidArgument`, with `failure` at the start of its message, unless the address is `host:port`."""
     try:
         split_address(address)
     except ValueError as error:

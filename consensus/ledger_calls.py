@@ -1,5 +1,9 @@
 """Sends operations to the Raft thread, combines their results, and repeats calls with an unknown outcome.
 
+An *operation* is a command for the ledger, the state that Raft replicates, together with the decoder of its answer.
+*Keys* are the integer task IDs that it names. A call has an unknown outcome if it was proposed but not answered in
+time. Repeating it under its call ID takes effect at most once.
+
 A call with more keys than fit in one entry is sent in parts, which may end differently. The call is refused only if
 every part was refused. If some parts failed and others took effect or may have, its outcome is unknown. Repeating such
 a call resends the unknown parts under their own IDs and the refused parts as new calls.
@@ -38,7 +42,7 @@ class LedgerCalls:
     def __init__(self, send: Send, wakeups: WakeupChains) -> None:
         self._send, self._wakeups = send, wakeups
         self._lock = threading.Lock()
-        self._unknown: OrderedDict[str, Repeat] = OrderedDict()
+        self._unknown: OrderedDict[str, Repeat] = OrderedDict()  # by call ID: the function that repeats the call
         self._joined_ids = itertools.count(1)
 
     def ask(self, operation: Operation[Answer], timeout_s: float) -> Answer:
@@ -113,7 +117,7 @@ class LedgerCalls:
     ) -> Future[list[Item]]:
         """Return a future that ends when all `parts` have, with their answers concatenated in order."""
         joined: Future[list[Item]] = Future()
-        open_parts = itertools.count(len(parts) - 1, -1)  # `next` is atomic
+        open_parts = itertools.count(len(parts) - 1, -1)  # counts down to 0 for the last part; `next` is atomic
 
         def part_done(_: Future[list[Item]]) -> None:
             if next(open_parts) > 0 or not joined.set_running_or_notify_cancel():
@@ -131,6 +135,7 @@ class LedgerCalls:
         return joined
 
     def repeat(self, call_id: str, timeout_s: float) -> Future[Any]:
+        """Repeat a call whose outcome is unknown. The future fails if the call is no longer remembered."""
         with self._lock:
             repeat = self._unknown.get(call_id)
         if repeat is None:
@@ -157,6 +162,7 @@ class LedgerCalls:
         if len(failed) == len(parts) and all(isinstance(error, Refused) for error in failed):
             return failed[0]
         call_id = None
+        # The call can be repeated only if each failed part had no effect or has an ID of its own.
         if all(isinstance(error, Refused) or getattr(error, "call_id", None) for error in failed):
             call_id = f"joined-{next(self._joined_ids)}"
             self._remember(call_id, lambda _, timeout_s: self._repeat_parts(operations, parts, timeout_s))
@@ -167,6 +173,7 @@ class LedgerCalls:
     def _repeat_parts(
         self, operations: Sequence[Operation[list[Item]]], parts: Sequence[Future[list[Item]]], timeout_s: float
     ) -> Future[list[Item]]:
+        """Resend the failed parts of a call, and join them with those that succeeded."""
         repeated_parts: list[Future[list[Item]]] = []
         for operation, part in zip(operations, parts, strict=True):
             match part.exception():
@@ -179,6 +186,7 @@ class LedgerCalls:
         return self.join(operations, repeated_parts)
 
     def _remember_single(self, operation: Operation[Any], error: ConsensusError) -> None:
+        """Remember how to repeat a one-part call, if its outcome is unknown and it has an ID."""
         if isinstance(error, OutcomeUnknown) and error.call_id is not None:
             self._remember(error.call_id, lambda call_id, timeout_s: self.start(operation, timeout_s, call_id))
 

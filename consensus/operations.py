@@ -1,5 +1,11 @@
 """Encodes each call as a ledger command and decodes the ledger's answer.
 
+The *ledger* is the state that Raft replicates. A *key* is the integer ID of a task, a *claim* gives one node's
+*session* the right to run a key, and a *mark* records that a key has been executed. A key is *in doubt* if it is
+unknown whether its run had its effect. A *unique value* is an idempotency key. Commands carry keys as flat lists of
+integers: *runs* of consecutive keys, or *pairs* of a key and an attempt number. The size estimates allow 4 bytes per
+character and 9 per integer, the most that UTF-8 and msgpack need.
+
 `KeyService`, the simulator and the benchmarks share this module. Each function validates its arguments, so an invalid
 call raises in the caller and is never proposed. Answers follow the order of the requested keys, including duplicates.
 An operation takes at most `OPERATION_KEYS_MAX` keys, which fit in one entry whatever their values.
@@ -134,7 +140,7 @@ class Operation(Generic[Answer]):
     command: Callable[[int], list[Any]]  # builds the ledger command from the session number
     read: Callable[[Any], Answer]  # converts the ledger's raw answer to the caller's result
     size_bytes: int = 32  # upper estimate of the encoded command
-    needs_session: bool = False
+    needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
     alone: bool = False  # needs a log entry of its own, as a membership change does
     urgent: bool = False  # flush the entry before acknowledging it, in any sync mode
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
@@ -142,6 +148,7 @@ class Operation(Generic[Answer]):
 
 
 def barrier() -> Operation[None]:
+    """Change nothing. Once this is answered, the local replica has applied every earlier change."""
     return Operation(command=lambda _: [Opcode.BARRIER], read=lambda _: None)
 
 
@@ -157,6 +164,7 @@ def close_session(number: int) -> Operation[None]:
 
 
 def reserve(count: int) -> Operation[range]:
+    """Reserve `count` consecutive keys that have never been issued."""
     arguments.bounded("count", count, 1, RESERVE_KEYS_MAX)
     return Operation(
         command=lambda session: [Opcode.RESERVE, session, count],
@@ -169,7 +177,7 @@ def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
     """Claim `(key, after)` pairs. `after` is the failed attempt that produced the record, or 0 for a first run."""
     flat = _pairs(pairs)
 
-    def read(raw: list[int]) -> list[ClaimAnswer]:
+    def read(raw: list[int]) -> list[ClaimAnswer]:  # `raw` has kind, attempt and session for each key
         if pairs and raw == raw[:3] * len(pairs):  # the usual case: every key got the same answer
             return [ClaimAnswer(kind=_CLAIM_KINDS[raw[0]], attempt=raw[1], session=raw[2])] * len(pairs)
         answers = [
@@ -285,6 +293,7 @@ def unbind(value: str) -> Operation[UnbindAnswer]:
 
 
 def cancel(keys: Sequence[int]) -> Operation[list[CancelAnswer]]:
+    """Mark keys as cancelled, except those that are claimed, in doubt or already executed."""
     flat = _runs(keys)
 
     def read(raw: list[int]) -> list[CancelAnswer]:
@@ -350,19 +359,24 @@ def change_group(before: Iterable[str], after: Iterable[str]) -> Operation[tuple
 
 
 def _runs(keys: Iterable[int]) -> list[int]:
+    """Validate keys and encode them as runs, `[first, count, gap, count, ...]`."""
     runs = encode_runs(keys)
     _check_count(sum(runs[1::2]) if not isinstance(keys, range) else len(keys), runs)
     return runs
 
 
 def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, stride: int) -> MergeableCommand | None:
-    """Return the mergeable form of a small call, or `None` for a large one, which gains nothing from merging."""
+    """Return the mergeable form of a small call, or `None` for a large one, which gains nothing from merging.
+
+    `stride` is the number of values per key in the ledger's answer.
+    """
     if not 0 < len(pairs) <= SHARED_PAIRS_MAX:
         return None
     return MergeableCommand(opcode, pairs if len(pairs) == 1 else sorted(set(pairs)), stride)
 
 
 def _pairs(pairs: Sequence[Pair]) -> list[int]:
+    """Validate pairs and encode them in key order as `[first key, number, gap, number, ...]`."""
     try:
         flat = list(pairs[0]) if len(pairs) == 1 else encode_pairs(pairs)
     except ValueError as error:
@@ -372,6 +386,7 @@ def _pairs(pairs: Sequence[Pair]) -> list[int]:
 
 
 def _check_count(count: int, flat: list[int]) -> None:
+    """Raise `InvalidArgument` if there are too many keys, or if a number in their encoding is out of range."""
     if count > OPERATION_KEYS_MAX:
         raise InvalidArgument(f"too many keys in one operation ({count}): send at most {OPERATION_KEYS_MAX} at a time")
     if flat:

@@ -1,8 +1,11 @@
 """Reads, saves and restores a ledger without a running node.
 
-This is for recovery after a quorum of the disks is lost. Raft cannot recover from that, because the surviving node may
-lack calls that had succeeded. An operator must decide to restore, and every entry in the survivor's log then counts as
-committed.
+The *ledger* is the state that Raft replicates. It records which *keys* (integer task IDs) have been reserved and
+executed, and the *bindings* of unique values (idempotency keys) to keys.
+
+This module is for recovery after a quorum of the disks is lost. Raft cannot recover from that, because the surviving
+node may lack calls that had succeeded. An operator must decide to restore, and every entry in the survivor's log then
+counts as committed.
 """
 
 from __future__ import annotations
@@ -57,8 +60,8 @@ class StoredLedger:
         self._ledger = LedgerMachine(tables)
         self.time_ms = 0  # wall-clock time of the latest command, or 0 if unknown
         self.cluster, self.node, self.members = "", "", tuple[str, ...]()
-        self._last: LogEntry
-        self._before: LogEntry
+        self._last: LogEntry  # the last log entry, as (command, index, term)
+        self._before: LogEntry  # the entry before it, which a snapshot also stores
         try:
             if path.is_dir():
                 self._read_directory(path)
@@ -158,6 +161,7 @@ class StoredLedger:
         return moved
 
     def _write(self, store: SnapshotStore, members: tuple[str, ...]) -> None:
+        """Write the ledger to `store` as a snapshot with these members."""
         writer = store.writer(SnapshotHead(last=self._last, before=self._before, members=members))
         for section in self._ledger.freeze():
             writer.write_section(*section)
@@ -173,6 +177,7 @@ class StoredLedger:
         self._advance_time([self._before, self._last])
 
     def _read_directory(self, path: Path) -> None:
+        """Load the newest snapshot and replay the log, from a copy, because opening a directory may repair it."""
         with tempfile.TemporaryDirectory(prefix="quorate-ledger-") as folder:
             copied = Path(folder)
             _copy(path, copied)
@@ -219,7 +224,7 @@ def _entry_bytes(command: bytes) -> bytes | None:
     """Return the ledger's part of a log entry, or `None` for one of pysyncobj's own entries."""
     kind = command[:1]
     if kind == REGULAR:
-        return command[2:]
+        return command[2:]  # after the bytes for the kind and the urgency
     return command[1:] if kind == MEMBERSHIP else None
 
 

@@ -27,6 +27,7 @@ def row(key: int, sensor: str, celsius: float) -> tuple[int, str, float]:
 
 @handler(batch=Batch(size=500, wait_s=0.2), retry=Retry(never=(TypeError, ValueError)))
 def record_reading(calls: list[Call]) -> list[Exception | None]:
+    """Store a batch of readings. Each call is one task, and gets one result: `None`, or its exception."""
     rows = []
     results: list[Exception | None] = []
     for call in calls:

@@ -1,5 +1,8 @@
 """The table that binds unique values to keys, so that all submits with the same value create one task.
 
+This is one table of the ledger, the state that Raft replicates. A *unique value* is an idempotency key that the
+submitter chooses, and a *key* is the integer ID of a task.
+
 A binding lasts until its time has passed *and* its key has been executed, so a task that waits for days keeps its
 value. The current time comes from the entry being applied. A wrong clock can therefore end a binding early or late, but
 does so on every node.
@@ -29,6 +32,8 @@ TIME_MS_END = 1 << 62
 
 
 class Binding(NamedTuple):
+    """The key that owns a unique value, at least until the Unix time `until_ms`."""
+
     key: int
     until_ms: int
     confirmed: bool
@@ -55,6 +60,7 @@ class Bindings:
         return None if packed is None else Binding(*packed)
 
     def unconfirmed(self) -> Iterator[tuple[str, int]]:
+        """Yield `(value, key)` for each binding that is not confirmed."""
         return ((value, key) for value, (key, _, confirmed) in self._values.items() if not confirmed)
 
     def apply(self, command: list[Any], context: Context) -> Any:
@@ -64,7 +70,7 @@ class Bindings:
                     raise CommandRefused(f"key {key} was never handed out")
                 if not 0 <= until_ms < TIME_MS_END:
                     raise CommandRefused(f"{until_ms} is no time in milliseconds")
-                return self._bind(value, Binding(key, until_ms, False), context.time_ms)
+                return self._bind(value, Binding(key, until_ms, confirmed=False), context.time_ms)
             case [Opcode.CONFIRM, str(value), int(key)]:
                 return self._confirm(value, key)
             case [Opcode.UNBIND, str(value)]:
@@ -73,6 +79,7 @@ class Bindings:
                 raise CommandRefused(f"malformed bind: a value has at most {VALUE_CHARACTERS_MAX} characters")
 
     def _bind(self, value: str, requested: Binding, now_ms: int) -> list[Any]:
+        """Bind the value unless it has an unexpired binding. Return `[key, confirmed]` of the binding in effect."""
         self._sweep(now_ms)
         binding = self.get(value)
         if binding is None or self._has_expired(binding, now_ms):
@@ -89,6 +96,7 @@ class Bindings:
         return True
 
     def _unbind(self, value: str) -> list[Any]:
+        """Free the value if its key has been executed. Return `[its key or 0, whether the value is now free]`."""
         binding = self.get(value)
         if binding is None:
             return [0, True]
@@ -101,6 +109,7 @@ class Bindings:
         return binding.until_ms <= now_ms and binding.key in self._executed
 
     def _sweep(self, now_ms: int) -> None:
+        """Remove the expired bindings of the next shard."""
         for value, packed in self._values.shard(self._sweep_shard).items():
             if self._has_expired(Binding(*packed), now_ms):
                 self._values.remove(value)
@@ -112,6 +121,7 @@ class Bindings:
             self._values.remove(value)
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the state for a snapshot: the position of the sweep, then the bindings."""
         sweep_shard = bytes(msgpack.packb(self._sweep_shard))
         values = self._values.freeze()
         return (piece for part in ([sweep_shard], values) for piece in part)

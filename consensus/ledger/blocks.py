@@ -1,4 +1,8 @@
-"""The table that allocates blocks of keys by advancing a counter, so that no key is ever allocated twice."""
+"""The table that allocates blocks of keys by advancing a counter, so that no key is ever allocated twice.
+
+This is one table of the ledger, the state that Raft replicates. A *key* is the integer ID of a task. A node reserves a
+block of keys under its open session, so that most submits need not wait for Raft.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ RESERVE_KEYS_MAX = 1 << 20
 
 
 class Blocks:
-    """The key allocator. Any thread may read `next_key`, the high-water mark."""
+    """The key allocator. Any thread may read `next_key`, the lowest key that has not been reserved."""
 
     name = "blocks"
     version = 1
@@ -45,6 +49,7 @@ class Blocks:
         return first
 
     def freeze(self) -> Iterator[bytes]:
+        """Serialize the counter for a snapshot."""
         return iter([bytes(msgpack.packb(self.next_key))])
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:

@@ -1,5 +1,8 @@
 """The ledger's entry for one claimed key, and the rules that decide who may run the key next.
 
+The *ledger* is the state that Raft replicates. A *check* is a user's function that reports whether a task's effect,
+such as a payment, has already happened.
+
 A key identifies a task, and a claim gives one node's session the right to run it. Each Kafka record of a task has a
 field `after`: the number of the failed attempt that the record retries, or 0 for a first run. An entry holds the
 `after` of the claimed record, the attempt, the session and the state, packed in 24 bytes. docs/develop/consensus.md has
@@ -140,13 +143,18 @@ def unpack_claim(key: int, row: Row) -> Claim:
 
 
 def decide_claim(entry: Claim, after: int, session_open: bool) -> ClaimKind:
-    """Decide a claim of a key that already has an entry. A key without an entry always gets `GO`."""
+    """Decide a claim of a key that already has an entry. A key without an entry always gets `GO`.
+
+    `after` comes from the record being claimed, and `session_open` refers to the session in `entry`.
+    """
+    # The record is older than the claimed one, or it retries an attempt that a later attempt has superseded.
     if after < entry.after or entry.after < after < entry.attempt:
         return ClaimKind.STALE
     match entry.state:
         case ClaimState.HELD:
             return ClaimKind.HELD if session_open else ClaimKind.RECOVER
         case ClaimState.ENDED:
+            # The record whose attempt failed is finished, and only its retry may run.
             return ClaimKind.STALE if after == entry.after else ClaimKind.GO
         case ClaimState.RELEASED if entry.resolved:
             return ClaimKind.RESOLVED

@@ -1,9 +1,13 @@
 """Stores the ledger's claims (`claim.py`): batches of first claims in bitmaps, and all others as rows.
 
-Nearly every claim is the first for its key and ends with a mark, so only its session needs to be stored. First claims
-from one command go into that session's bitmap, which costs a few operations per batch instead of per key. Readers see
-them as ordinary rows. Changing such a claim turns it into a row, and snapshots contain only rows. The two forms are
-equivalent.
+A *claim* gives one node's session the right to run a task, which an integer *key* identifies. A *row* is a claim packed
+into two integers: its attempt numbers, and its session with some flags. `Keys` is a set of keys, stored as one bitmap
+per shard.
+
+Nearly every claim is the first for its key and lasts until the key is executed, so only its session needs to be stored.
+First claims from one command go into that session's bitmap, which costs a few operations per batch instead of per key.
+Readers see them as ordinary rows. Changing such a claim turns it into a row, and snapshots contain only rows. The two
+forms are equivalent.
 
 Bitmaps are replaced, never mutated. When a key becomes a row, the row is added before its bit is removed. A concurrent
 reader that takes the bitmaps first and gives rows precedence therefore misses no key.
@@ -29,7 +33,7 @@ from quorate.consensus.ledger.sharded_bitmap import (
     union,
 )
 
-FIRST_ATTEMPT = 1  # the first number in the row of a first claim: `after` 0, attempt 1
+FIRST_ATTEMPT = 1  # the packed attempt numbers of a first claim: attempt 1, and no failed attempt before it
 
 FirstClaims = dict[int, Keys]  # by session; sessions without first claims are omitted
 
@@ -116,6 +120,7 @@ class ClaimRows:
             previous_key = row[0]
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the claims for a snapshot, and return an iterator that serializes them."""
         return _snapshot_pieces(self._rows.copy(), dict(self._bitmaps))
 
     def load(self, pieces: Sequence[bytes]) -> None:
@@ -124,6 +129,7 @@ class ClaimRows:
 
 
 def _first_row(bitmaps: FirstClaims, key: int) -> Row | None:
+    """Return the row that is equivalent to the key's bit in one of the bitmaps, or `None` if it has no bit."""
     for session, claimed in bitmaps.items():
         if has(claimed, key):
             return FIRST_ATTEMPT, session << FLAG_BITS
@@ -131,12 +137,14 @@ def _first_row(bitmaps: FirstClaims, key: int) -> Row | None:
 
 
 def _with_first_claims(bitmaps: FirstClaims, keys: Sequence[int], rows: list[Row | None]) -> list[Row | None]:
+    """Fill the gaps in `rows`, which has one item per key, from the bitmaps."""
     if not bitmaps:
         return rows
     return [row or _first_row(bitmaps, key) for key, row in zip(keys, rows, strict=True)]
 
 
 def _first_rows(bitmaps: FirstClaims) -> list[tuple[int, int, int]]:
+    """Return all claims in the bitmaps as `(key, *row)`, sorted by key."""
     return sorted(
         (key, FIRST_ATTEMPT, session << FLAG_BITS) for session, claimed in bitmaps.items() for key in to_list(claimed)
     )

@@ -1,7 +1,13 @@
 """The ledger's table of claims, and its commands: claim, release, fail, doubt and resolve.
 
-A claim gives one node's session the right to run a task. `claim.py` describes a single entry and its packed form, a row
-of two integers. `claim_rows.py` stores the rows. `marks.py` removes an entry when its key is marked as executed.
+The *ledger* is the state that Raft replicates, and a *key* is the integer ID of a task. A *claim* gives one node's
+session the right to run a key. It includes `after`, the failed attempt that it retries (0 for a first run). *Release*
+gives a claim up without a run, and *fail* ends it after a failed run. *Doubt* records that the run's effect is unknown,
+until an operator *resolves* the key. A claim is *standing* while it is held or in doubt, and each session counts its
+standing claims.
+
+`claim.py` describes a single entry and its packed form, a row of two integers. `claim_rows.py` stores the rows.
+`marks.py` removes an entry when its key is marked as executed.
 """
 
 from __future__ import annotations
@@ -60,7 +66,7 @@ class Claims:
     def __init__(self, sessions: Sessions, blocks: Blocks, executed: Executed) -> None:
         self._sessions, self._blocks, self._executed = sessions, blocks, executed
         self._rows = ClaimRows()
-        self._doubts: PackedMap[int] = PackedMap()
+        self._doubts: PackedMap[int] = PackedMap()  # the `Doubt` of each key in doubt
         self.doubts_ended = 0  # not replicated; lets a watcher of keys in doubt skip its scan while this is unchanged
 
     def __len__(self) -> int:
@@ -105,6 +111,7 @@ class Claims:
                 self._end(claim)
 
     def _end(self, claim: Claim) -> None:
+        """Update the session's count and the doubts for a claim whose row has been removed."""
         if claim.standing():
             self._sessions.count_claims(claim.session, -1)
         if claim.state is ClaimState.IN_DOUBT:
@@ -115,7 +122,11 @@ class Claims:
         return self._rows.get_all(keys)
 
     def finish(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
-        """Remove these rows, sorted by key, after their keys have been marked. Return the claims that had a flag set."""
+        """Remove these rows, sorted by key, after their keys have been marked as executed.
+
+        Return the unusual claims among them: those that were not simply held, or that followed a takeover or an
+        operator's decision. Only these have a flag set, and only these are unpacked.
+        """
         ended_by_session: dict[int, int] = {}
         flagged: list[Claim] = []
         for key, row in rows:
@@ -155,7 +166,7 @@ class Claims:
                 self._sessions.require_open(session)
                 keys, afters = self.pairs(pairs)
                 if len(keys) > 1 and not any(afters) and self._claim_first(session, from_keys(keys)):
-                    return [ClaimKind.GO, 1, session] * len(keys)
+                    return [ClaimKind.GO, 1, session] * len(keys)  # kind, attempt and session for each key
                 return self._claim_all(session, keys, afters)
             case [Opcode.RELEASE, int(session), pairs]:
                 return self._end_all(session, pairs, ClaimState.RELEASED)
@@ -220,7 +231,11 @@ class Claims:
         return answers
 
     def _end_all(self, session: int, raw: Any, state: ClaimState) -> list[int]:
-        """End the claims that match this session and the given attempt, and ignore the other pairs."""
+        """Move the claims that match this session and the given attempt to `state`, and ignore the other pairs.
+
+        `raw` is the command's encoded `(key, attempt)` pairs. Return 1 for each pair that matched, and 0 for the
+        others.
+        """
         self._sessions.require_open(session)
         answers: list[int] = []
         changes: list[Change] = []
@@ -240,6 +255,7 @@ class Claims:
         return answers
 
     def _doubt(self, session: int, doubt: Doubt, bounds: list[int]) -> list[int]:
+        """Put this session's standing claims within `bounds` in doubt, and return their keys as encoded ranges."""
         own_claims = [claim for claim in self.within(bounds) if claim.session == session and claim.standing()]
         self._rows.change([claim._replace(state=ClaimState.IN_DOUBT).change() for claim in own_claims])
         for claim in own_claims:
@@ -247,10 +263,12 @@ class Claims:
         return encode_runs(claim.key for claim in own_claims)
 
     def _resolve(self, decision: Decision, bounds: list[int]) -> list[int]:
+        """Apply an operator's decision to the keys in doubt within `bounds`, and return them as encoded ranges."""
         doubted = [claim for claim in self.within(bounds) if claim.state is ClaimState.IN_DOUBT]
         keys = encode_runs(claim.key for claim in doubted)
         match decision:
             case Decision.EXECUTED:
+                # `keys` alternates gaps and lengths, so its running sums are the bounds of the ranges.
                 self._executed.mark(from_ranges(list(accumulate(keys))), Outcome.DONE)
                 self.drop(doubted)
             case Decision.RETRY:
@@ -268,6 +286,7 @@ class Claims:
         self.doubts_ended += 1
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the state for a snapshot. Each piece is labeled with the part to which it belongs."""
         parts = [("rows", self._rows.freeze()), ("doubts", self._doubts.freeze())]
         return (bytes(msgpack.packb([name, piece])) for name, pieces in parts for piece in pieces)
 

@@ -1,5 +1,8 @@
 """The ledger's commands and their encoding.
 
+The *ledger* is the state that Raft replicates. It tracks tasks by their *keys*, which are integer IDs. A *session* is
+the period in which a node may hold *claims*, the rights to run keys.
+
 A Raft entry is `[version, proposer, seq, answered_below, time_ms, [command, ...]]` in msgpack:
 
 - `proposer` is a random number below 2^63 that identifies one process. Together with `seq` it identifies the entry, so
@@ -62,6 +65,8 @@ KNOWN_TO_ALL = Opcode.GROUP  # the highest opcode of version 0.1, which does not
 
 
 class Entry(NamedTuple):
+    """A decoded Raft entry. The module docstring describes the fields."""
+
     proposer: int
     seq: int
     answered_below: int
@@ -137,6 +142,7 @@ def encode_runs(keys: Iterable[int]) -> list[int]:
 
 
 def decode_runs(runs: list[int]) -> Iterator[range]:
+    """Yield the range of keys of each run."""
     bounds = list(accumulate(runs))
     return (range(first, stop) for first, stop in zip(bounds[::2], bounds[1::2], strict=True))
 
@@ -148,7 +154,7 @@ def encode_pairs(pairs: Iterable[tuple[int, int]]) -> list[int]:
         return []
     keys, numbers = zip(*rows, strict=True)
     gaps = [keys[0], *map(sub, keys[1:], keys)]
-    if 0 in gaps[1:]:
+    if 0 in gaps[1:]:  # a key is repeated; drop exact duplicates and try again
         distinct = set(rows)
         if len(distinct) == len(rows):
             raise ValueError(
@@ -167,7 +173,7 @@ def parse_runs(runs: Any, *, first_key: int, next_key: int, keys_max: int) -> li
     if not runs:
         return []
     bounds = list(accumulate(runs))
-    if min(runs[1::2]) < 1 or sum(runs[1::2]) > keys_max:
+    if min(runs[1::2]) < 1 or sum(runs[1::2]) > keys_max:  # the odd positions are the counts
         raise CommandRefused(f"a command names 1 to {keys_max} keys")
     _check_handed_out(bounds[0], bounds[-1], first_key, next_key)
     return bounds
@@ -184,7 +190,7 @@ def parse_pairs(pairs: Any, *, first_key: int, next_key: int, keys_max: int) -> 
         return [], []
     if len(pairs) > 2 * keys_max:
         raise CommandRefused(f"a command names 1 to {keys_max} keys")
-    if len(pairs) > 2 and min(pairs[2::2]) < 1:
+    if len(pairs) > 2 and min(pairs[2::2]) < 1:  # the gaps between the keys
         raise CommandRefused("a key stands twice in one command")
     numbers = pairs[1::2]
     if max(numbers) > ATTEMPT_MAX:
@@ -199,5 +205,6 @@ def _whole_numbers(numbers: list[Any]) -> bool:
 
 
 def _check_handed_out(first: int, stop: int, first_key: int, next_key: int) -> None:
+    """Refuse `range(first, stop)` unless it lies within the reserved keys, `range(first_key, next_key)`."""
     if first < first_key or stop > next_key:
         raise CommandRefused(f"keys {first} to {stop - 1} were never all handed out")

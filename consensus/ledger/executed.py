@@ -1,5 +1,8 @@
 """The set of executed keys and their outcomes. It only grows, and nothing expires.
 
+This is one table of the ledger, the state that Raft replicates. A *key* is the integer ID of a task, and to *mark* it
+is to add it to this set. `Keys` is a set of keys, stored as one bitmap per shard.
+
 One sharded bitmap holds all executed keys. Most keys end as `DONE`, so only the other outcomes have an additional
 bitmap each. A million cancelled keys thus cost bits rather than objects. `marks.py` decides which keys a command may
 mark.
@@ -110,6 +113,7 @@ class Executed:
         raise CommandRefused("the executed set has no commands of its own")
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the state for a snapshot. Each piece is labeled with its outcome, or with "" for all keys."""
         parts = [("", self._all.freeze()), *((str(o), keys.freeze()) for o, keys in self._others.items())]
         return (bytes(msgpack.packb([name, piece])) for name, pieces in parts for piece in pieces)
 

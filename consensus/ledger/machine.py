@@ -1,5 +1,10 @@
 """The replicated state machine, which applies log entries to the ledger's tables. It uses no clock, randomness or I/O.
 
+The *ledger* records which tasks have been reserved, claimed and executed. Each *table* owns a part of that state and
+the commands that change it. An entry is a batch of commands, identified by the process that proposed it (`proposer`)
+and a sequence number (`seq`). The sessions table keeps an *incarnation* for the current process of each node, with the
+answers that it may still need. An entry is *settled* once its answers have been discarded.
+
 An entry takes effect at most once, and only while its proposer is the current process of its node (`sessions.py`). A
 repeated entry gets the stored answers. An unknown, malformed or invalid command is refused and changes nothing. A
 rolling hash covers the term, bytes and answers of every entry, so two nodes have equal hashes only if they applied the
@@ -85,7 +90,7 @@ class LedgerMachine:
         try:
             entry = decode_entry(data)
         except ValueError:
-            entry = Entry(0, 0, 0, 0, [])
+            entry = Entry(proposer=0, seq=0, answered_below=0, time_ms=0, commands=[])
         answers, packed = self._answers(entry)
         self._extend_hash(data, term, _without_messages(answers, packed))
         return Applied(entry.proposer, entry.seq, answers)
@@ -128,6 +133,7 @@ class LedgerMachine:
         self.hash = state_hash
 
     def _check_head(self, pieces: dict[str, list[bytes]]) -> tuple[bytes, dict[str, int]]:
+        """Verify that a snapshot is complete and not too new. Return its state hash and its table versions."""
         if len(pieces[HEAD]) != 1 or len(pieces[END]) != 1:
             raise ValueError("the snapshot is incomplete: its header or end marker is missing")
         version, state_hash, versions = msgpack.unpackb(pieces[HEAD][0])
@@ -145,6 +151,7 @@ class LedgerMachine:
         return bytes(state_hash), versions
 
     def _answers(self, entry: Entry) -> tuple[list[Any] | None, bytes]:
+        """Apply an entry's commands unless it is a repeat or is ignored. Return its answers, plain and packed."""
         incarnation = self.sessions.incarnation_of(entry.proposer)
         if incarnation is None:
             incarnation = self.sessions.admit(entry.proposer, entry.seq, entry.commands)
@@ -166,6 +173,7 @@ class LedgerMachine:
         return answers, packed
 
     def _command(self, command: Any, context: Context) -> Any:
+        """Pass a command to its table, and return the answer or a refusal."""
         match command:
             case [Opcode.BARRIER]:
                 return None
@@ -195,6 +203,7 @@ def _without_messages(answers: list[Any] | None, packed: bytes) -> bytes:
 
 
 def _sections(head: bytes, tables: list[tuple[str, Iterator[bytes]]]) -> Iterator[tuple[str, bytes]]:
+    """Yield a snapshot's named sections: the head, each table's pieces, and the number of pieces per table."""
     yield HEAD, head
     counts: dict[str, int] = {}
     for name, pieces in tables:

@@ -1,5 +1,9 @@
 """The commands that mark keys as executed, `execute` and `cancel`, and the list of possible double effects.
 
+The *ledger* is the state that Raft replicates, and a *key* is the integer ID of a task. A *claim* gives one node's
+*session* the right to run a key. After that session is closed, another can take the claim over. It then runs the
+handler's *check*, which reports whether the task's effect has already happened.
+
 A *mark* is the ledger's permanent record that a task has been executed. A mark from a closed session is *late*. It
 is accepted unless the key has been claimed again since. In that case the mark is *overtaken*: the key stays unmarked,
 because the new holder's check decides. The ledger then records a possible double effect, since the task may have run
@@ -108,6 +112,7 @@ class Marks:
         """Mark keys that come without an attempt number. This is the fast path, and it works on whole ranges."""
         late = not self._sessions.open(session)
         entries = self._claims.within(bounds)
+        # A late mark does not apply to the keys that other sessions have claimed.
         taken_over = [entry for entry in entries if entry.session != session] if late else []
         overtaken = [entry.key for entry in taken_over]
         if overtaken:
@@ -119,8 +124,8 @@ class Marks:
         self._record_double_effects(
             [DoubleEffect(entry.key, session, 0, entry.session, entry.attempt, time_ms) for entry in taken_over]
         )
-        newly_marked = difference(keys, already) if late else {}
-        return [encode_runs(to_list(newly_marked)), encode_runs(to_list(already)), encode_runs(overtaken)]
+        late_keys = difference(keys, already) if late else {}
+        return [encode_runs(to_list(late_keys)), encode_runs(to_list(already)), encode_runs(overtaken)]
 
     def _execute_claimed(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
@@ -129,6 +134,7 @@ class Marks:
         first: Keys = {}
         if keys and attempts.count(1) == len(keys):  # the usual case: all are first attempts
             first = self._claims.first_claims(session, keys)
+        # First claims that were granted in a batch are stored as a bitmap, and are marked together.
         if first:
             others = [key for key in keys if not has(first, key)] if count(first) < len(keys) else []
             answer = self._execute_singly(session, outcome, others, [1] * len(others), time_ms)
@@ -158,7 +164,7 @@ class Marks:
                 if winner is not None and winner.attempt != attempt:
                     doubles.append(DoubleEffect(key, session, attempt, winner.session, winner.attempt, time_ms))
                 continue
-            if row is None:
+            if row is None:  # the key has no claim
                 unclaimed.append(key)
                 if closed:
                     late.append(key)
@@ -175,14 +181,19 @@ class Marks:
             if closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
         newly_marked = encode_runs([*unclaimed, *(key for key, _ in marked)])
+        # Encoded runs alternate gaps and lengths, so their running sums are the bounds of the ranges.
         self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
         flagged = self._claims.finish(marked)
+        # Only a claim that followed a takeover or an operator's decision can have a rival that reports later.
         self._remember_winners([entry for entry in flagged if entry.disturbed or entry.resolved])
         self._record_double_effects(doubles)
         return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
-        """Cancel the keys that are not claimed. A key with an ended or released claim counts as not claimed."""
+        """Cancel the keys that are not claimed. A key with an ended or released claim counts as not claimed.
+
+        Return `[kind, the claiming session or 0]` for every key, as one flat list.
+        """
         keys = to_list(from_ranges(bounds))
         entries = {entry.key: entry for entry in self._claims.within(bounds)}
         answers: list[int] = []
@@ -203,9 +214,10 @@ class Marks:
 
     def _record_double_effects(self, doubles: list[DoubleEffect]) -> None:
         for double in doubles:
-            if double[:3] not in self._double_effects:  # a repeated call counts once
+            report = (double.key, double.session, double.attempt)
+            if report not in self._double_effects:  # a repeated call counts once
                 self.double_effect_count += 1
-                self._double_effects[double[:3]] = double
+                self._double_effects[report] = double
         while len(self._double_effects) > DOUBLE_EFFECTS_KEPT:
             del self._double_effects[next(iter(self._double_effects))]
 
@@ -216,12 +228,14 @@ class Marks:
             del self._winners[next(iter(self._winners))]  # the oldest
 
     def freeze(self) -> Iterator[bytes]:
+        """Serialize the state for a snapshot."""
         winners = [[key, *winner] for key, winner in self._winners.items()]
         return iter([bytes(msgpack.packb([self.double_effect_count, self.double_effects(), winners]))])
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         [piece] = pieces
         self.double_effect_count, doubles, winners = msgpack.unpackb(piece)
+        # An older snapshot has no session for a winner, which then gets 0.
         self._winners = {key: _Winner(attempt, *session or [0]) for key, attempt, *session in winners}
         self._double_effects = {tuple(each[:3]): DoubleEffect(*each) for each in doubles}
 

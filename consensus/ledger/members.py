@@ -1,4 +1,8 @@
-"""The table that stores the members as of the last applied change. The leader validates changes before logging them."""
+"""The ledger's table of the Raft group's voting members, as of the last applied change.
+
+The *ledger* is the state that Raft replicates. The leader validates a change against the current members before it
+appends it to the log, so this table checks only the format.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,7 @@ class Members:
                 raise CommandRefused(f"a group is 1 to {MEMBERS_MAX} different node names, sorted")
 
     def freeze(self) -> Iterator[bytes]:
+        """Serialize the members for a snapshot."""
         return iter([bytes(msgpack.packb(self.nodes))])
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:

@@ -15,7 +15,7 @@ from zlib import crc32
 import msgpack
 
 SHARDS = 1 << 16
-PIECE_BYTES = 64 * 1024
+PIECE_BYTES = 64 * 1024  # a piece of a snapshot ends at this size or at PIECE_SHARDS shards, whichever comes first
 PIECE_SHARDS = 512
 
 Key = TypeVar("Key", str, int)
@@ -27,6 +27,8 @@ def shard_of(key: str | int) -> int:
 
 
 class PackedMap(Generic[Key]):
+    """A map that one thread changes and any thread may read. Values must not be `None`."""
+
     __slots__ = ("_count", "_shards")
 
     def __init__(self) -> None:
@@ -68,6 +70,7 @@ class PackedMap(Generic[Key]):
             yield from msgpack.unpackb(data, strict_map_key=False).items()
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the map for a snapshot, and return an iterator over its serialized pieces, which `load` reads."""
         return _pieces(dict(self._shards))
 
     def load(self, pieces: Sequence[bytes]) -> None:

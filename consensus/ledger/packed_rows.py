@@ -1,4 +1,4 @@
-"""A compact sorted table of `(key, a, b)` rows of 64-bit integers, in which the ledger stores its claims.
+"""A compact sorted table of `(key, a, b)` rows of 64-bit integers. It stores which node may run which task.
 
 An outage can leave a million rows, so each takes only about 26 bytes. A dict of objects would take 200 bytes per row,
 and one large array would move megabytes on each insert.
@@ -22,18 +22,22 @@ from quorate.consensus.ledger.little_endian import from_bytes, to_bytes
 CHUNK_ROWS_MAX = 512
 CHUNK_ROWS_FILLED = 384  # the size after a split or load, which leaves space for inserts
 CHUNK_ROWS_MIN = 128  # smaller chunks are merged with a neighbor, so that removals do not leave many tiny ones
-PIECE_CHUNKS = 16
+PIECE_CHUNKS = 16  # chunks per serialized piece of a snapshot
 
 Row = tuple[int, int]  # the two values of a key, a and b
 Change = tuple[int, Row | None]  # a key and its new row, or `None` to remove it
 
 
 class Chunk(NamedTuple):
+    """Consecutive rows, sorted by key."""
+
     keys: array[int]
     values: array[int]  # a and b of each key, interleaved
 
 
 class PackedRows:
+    """The table. One thread changes it, and other threads may call `read` and `rows`."""
+
     __slots__ = ("_chunks", "_count", "_first_keys")
 
     def __init__(self) -> None:
@@ -64,12 +68,14 @@ class PackedRows:
     def get_all(self, keys: Sequence[int]) -> list[Row | None]:
         """Return the row of each key. The keys must be strictly ascending, because each search resumes the last."""
         found: list[Row | None] = []
-        chunk_keys, values, position, end = array("Q"), array("Q"), 0, -1  # end: first key of the next chunk
+        chunk_keys, values, position = array("Q"), array("Q"), 0
+        end = -1  # the first key of the next chunk, or -1 if there is none
         for key in keys:
-            if key >= end >= 0 or not found:
+            if key >= end >= 0 or not found:  # the key is beyond the current chunk, or it is the first key
                 chunk_index = bisect_right(self._first_keys, key) - 1
                 chunk_keys, values = self._chunks[chunk_index] if chunk_index >= 0 else (array("Q"), array("Q"))
-                position, end = 0, self._first_keys[chunk_index + 1] if chunk_index + 1 < len(self._first_keys) else -1
+                position = 0
+                end = self._first_keys[chunk_index + 1] if chunk_index + 1 < len(self._first_keys) else -1
             position = bisect_left(chunk_keys, key, position)
             if position < len(chunk_keys) and chunk_keys[position] == key:
                 found.append((values[2 * position], values[2 * position + 1]))
@@ -106,7 +112,9 @@ class PackedRows:
         return found
 
     def any_within(self, first: int, stop: int) -> bool:
+        """Return whether any key in `range(first, stop)` is stored."""
         chunk_index = max(bisect_right(self._first_keys, first) - 1, 0)
+        # The lowest key from `first` on is in this chunk or the next.
         for chunk in self._chunks[chunk_index : chunk_index + 2]:
             position = bisect_left(chunk.keys, first)
             if position < len(chunk.keys):
@@ -117,6 +125,7 @@ class PackedRows:
         """Store each row, or remove it if it is `None`. The keys must be strictly ascending."""
         change_index = 0
         while change_index < len(changes):
+            # Copy the chunk of the next change, apply all changes that belong to it, and put the copy in its place.
             chunk_index = max(bisect_right(self._first_keys, changes[change_index][0]) - 1, 0)
             if self._chunks:
                 keys, values = self._chunks[chunk_index].keys[:], self._chunks[chunk_index].values[:]
@@ -136,6 +145,7 @@ class PackedRows:
             yield from zip(keys, values[::2], values[1::2], strict=True)
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the table for a snapshot, and return an iterator over its serialized pieces."""
         return _pieces(list(self._chunks))
 
     def load(self, pieces: Sequence[bytes]) -> None:
@@ -156,7 +166,7 @@ class PackedRows:
         if chunks and 0 < count <= CHUNK_ROWS_MAX and (count >= CHUNK_ROWS_MIN or chunks == 1):
             self._chunks[chunk_index], self._first_keys[chunk_index] = Chunk(keys, values), keys[0]  # the usual case
             return
-        end = chunk_index + 1
+        end = chunk_index + 1  # the chunks in `[chunk_index:end]` are replaced; a merge widens this range
         if count < CHUNK_ROWS_MIN:
             for neighbor in (chunk_index - 1, chunk_index + 1):
                 if 0 <= neighbor < len(self._chunks):
@@ -177,6 +187,7 @@ def _first_key(chunk: Chunk) -> int:
 
 
 def _change(keys: array[int], values: array[int], key: int, row: Row | None) -> None:
+    """Insert, replace or remove one row in the arrays of a copied chunk."""
     if row is not None and (not keys or key > keys[-1]):  # the usual case, since keys are allocated in order
         keys.append(key)
         values.extend(row)

@@ -1,5 +1,8 @@
 """Encodes a refused command's answer as `{"refused": message}`, with a `code` if programs must react to it.
 
+The *ledger*, the state that Raft replicates, answers every command. Each replica stores the answers for a while, so
+that a command that is proposed twice gets the same answer.
+
 Codes are not stored, but derived from the message when a stored answer is read. Replicas discard stored answers based
 on their size and must all discard the same ones. The stored bytes therefore stay those of version 0.1, which has no
 codes and matches the end of the message.
@@ -16,6 +19,8 @@ from quorate.consensus.ledger.commands import CommandRefused, SessionClosed
 
 
 class RefusalCode(enum.StrEnum):
+    """The refusals that callers handle. After `SESSION_CLOSED`, a node sends the call again in its next session."""
+
     SESSION_CLOSED = "session-closed"
 
 
@@ -23,6 +28,7 @@ MESSAGE_SUFFIXES = {RefusalCode.SESSION_CLOSED: "is closed"}
 
 
 def refused(reason: CommandRefused) -> dict[str, str]:
+    """Return the answer to a command that was refused for this reason."""
     if isinstance(reason, SessionClosed):
         return {"refused": str(reason), "code": RefusalCode.SESSION_CLOSED}
     return {"refused": str(reason)}
@@ -33,6 +39,7 @@ def has_code(answer: Any, code: RefusalCode) -> bool:
 
 
 def pack_answers(answers: list[Any]) -> bytes:
+    """Encode the answers of one log entry for storage, without their codes."""
     if any(isinstance(answer, dict) for answer in answers):
         answers = [_without_code(answer) for answer in answers]
     return bytes(msgpack.packb(answers))

@@ -1,5 +1,8 @@
 """The table of sessions, which also tracks the one process per node whose entries may take effect.
 
+This is one table of the ledger, the state that Raft replicates. A *claim* is the right to run a task. Every log entry
+has a *proposer*, the random number of the process that sent it, and a sequence number, `seq`.
+
 A *session* is the period in which a node may hold claims. It is open until `close_session`, or until its node opens
 the next one. A closed session is kept only while it has claims, so that operators can see it. Any other number below
 `next_session` that is not in the table is closed.
@@ -66,8 +69,10 @@ class Incarnation:
     answer_bytes: int = 0
 
     def keep(self, seq: int, answers: bytes, answered_below: int) -> None:
+        """Store the answers of entry `seq`, and discard those below `answered_below` or beyond the limits."""
         self.answers[seq] = answers
         self.answer_bytes += len(answers)
+        # Iterate over whichever is shorter: the stored answers, or the newly settled sequence numbers.
         if answered_below - self.answered_below > len(self.answers):
             self._forget([known for known in self.answers if known < answered_below])
         else:
@@ -98,6 +103,7 @@ class Sessions:
         self._by_proposer: dict[int, Incarnation] = {}
 
     def open(self, number: int) -> bool:
+        """Return whether this session is open."""
         session = self._sessions.get(number)
         return session is not None and session.open
 
@@ -121,6 +127,7 @@ class Sessions:
         for command in commands:
             match command:
                 case [Opcode.OPEN_SESSION, str(node), int(nonce)] if self._may_open(node, nonce):
+                    # `_open` then advances the nonce, and closes the session inherited from the previous process.
                     incarnation = Incarnation(
                         node=node, nonce=nonce - 1, session=0, proposer=proposer, answered_below=seq
                     )
@@ -143,6 +150,7 @@ class Sessions:
             raise CommandRefused(f"session {number} was never opened")
 
     def count_claims(self, number: int, change: int) -> None:
+        """Add `change` to a session's count of claims, and drop a closed session that has none left."""
         session = self._sessions[number]
         session.claims += change
         if not session.open and not session.claims:
@@ -174,6 +182,7 @@ class Sessions:
         return 0 < len(node) <= NODE_CHARACTERS_MAX and nonce == self.next_nonce(node)
 
     def _open(self, node: str, nonce: int, proposer: int) -> int:
+        """Close the node's previous session, open the next one, and return its number."""
         incarnation = self._by_proposer[proposer]
         if node != incarnation.node:
             raise CommandRefused(f"this process speaks for {incarnation.node}, not for {node[:NODE_CHARACTERS_MAX]}")
@@ -196,6 +205,7 @@ class Sessions:
                 del self._sessions[number]
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the state for a snapshot: one piece for the sessions, and one for each incarnation."""
         sessions = [[n, s.node, s.nonce, s.open, s.renewals, s.claims] for n, s in self._sessions.items()]
         incarnations = [
             [each.node, each.nonce, each.session, each.proposer, each.answered_below, dict(each.answers)]

@@ -1,7 +1,7 @@
 """A set of 63-bit keys, split into shards of 2^26 keys so that no single operation takes long.
 
-The ledger stores its executed keys in such sets. The functions at the top are set operations on `Keys`, the same
-sharded form as a plain dict, in which a command's keys are passed around.
+The replicated ledger stores the keys (integer IDs) of executed tasks in such sets. The functions at the top are set
+operations on `Keys`, a plain dict with one bitmap per shard, in which a command's keys are passed around.
 
 pyroaring holds the GIL during each call. Copying one 64-bit bitmap of a billion keys takes 0.8 s. Shards of 2^32 keys
 hardly help, because dense keys all fall into the first one (half full, it takes 95 ms to copy and 158 ms to optimize
@@ -55,10 +55,11 @@ def from_ranges(bounds: Sequence[int]) -> Keys:
 
 
 def _within_shard(bounds: Sequence[int], base: int) -> BitMap:
+    """Convert ranges that all lie in the shard starting at key `base` to a bitmap of offsets from `base`."""
     if len(bounds) == 2:
         return BitMap(range(bounds[0] - base, bounds[1] - base))
     firsts = [first - base for first in bounds[::2]]
-    if sum(bounds[1::2]) - sum(bounds[::2]) == len(firsts):  # single keys only
+    if sum(bounds[1::2]) - sum(bounds[::2]) == len(firsts):  # the lengths add up to one key per range
         return BitMap(firsts)
     keys = BitMap()
     for first, stop in zip(firsts, bounds[1::2], strict=True):
@@ -108,6 +109,8 @@ def difference(keys: Keys, others: Keys) -> Keys:
 
 
 class ShardedBitmap:
+    """A set of keys that only grows. One thread changes it."""
+
     __slots__ = ("_count", "_shards", "_unshared")
 
     def __init__(self) -> None:
@@ -157,6 +160,7 @@ class ShardedBitmap:
             self._count += len(part)
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the set for a snapshot, and return an iterator over its serialized pieces, which `load` reads."""
         frozen = dict(self._shards)
         self._unshared = set()
         return _pieces(frozen)

@@ -1,5 +1,8 @@
 """The table that divides cluster-wide totals, such as a handler's concurrency limit, among the sessions.
 
+This is one table of the ledger, the state that Raft replicates. A *session* represents a running node, and is closed
+when that node's lease expires.
+
 A session states how much it wants to *hold*, and how much it could use (*wanted*). It gets no more than is free, so in
 any order of requests the open sessions together never acquire more than the total. A session gives back by asking to
 hold less, and a closed session holds nothing.
@@ -77,10 +80,12 @@ class Shares:
         return [self._share(name, session, total, hold, wanted) for name, total, hold, wanted in rows]
 
     def _share(self, name: str, session: int, total: int, hold: int, wanted: int) -> int:
+        """Record a session's request to hold `hold` of a total, and return the amount that it now holds."""
         shares = self._of_open_sessions(self._names.get(name, {}))
         held = shares.pop(session, Share(0, 0)).held
-        free = total - sum(other.held for other in shares.values())
-        held = hold if hold <= held else max(held, min(hold, free))
+        available = total - sum(other.held for other in shares.values())
+        # Giving back always succeeds. A request for more gets what is available, but never loses what it holds.
+        held = hold if hold <= held else max(held, min(hold, available))
         if held or wanted:
             shares[session] = Share(held, wanted)
         self._names[name] = shares
@@ -93,6 +98,7 @@ class Shares:
         self._names = {name: shares for name, shares in self._names.items() if self._of_open_sessions(shares)}
 
     def freeze(self) -> Iterator[bytes]:
+        """Capture the state for a snapshot. The generator defers serializing it."""
         names = dict(self._names)
         return (bytes(msgpack.packb(part)) for part in (names,))
 

@@ -1,4 +1,9 @@
-"""The ledger's state machine without a log, peers or a disk, for application tests."""
+"""The ledger's state machine without a log, peers or a disk, for application tests.
+
+The *ledger* is the state that a cluster replicates with Raft. It issues *keys* (integer task IDs), binds *unique
+values* (idempotency keys) to them, grants *claims* (the right to run a key) to a node's *session*, and *marks* keys as
+executed. Here each command is applied immediately, in the caller's thread.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,10 @@ Answer = TypeVar("Answer", covariant=True)
 
 
 class Performable(Protocol[Answer]):
-    """An operation of `consensus/operations.py`."""
+    """An operation of `consensus/operations.py`.
+
+    `command` builds the ledger command from a session number, and `read` decodes the ledger's answer.
+    """
 
     @property
     def command(self) -> Callable[[int], list[Any]]: ...
@@ -45,7 +53,8 @@ class SingleLedger:
         hosted: list[Table] = [machine.claims, machine.marks, *tables]
         self._by_opcode = {opcode: table for table in hosted for opcode in table.opcodes}
         opening = [Opcode.OPEN_SESSION, NODE, machine.sessions.next_nonce(NODE)]
-        answers = machine.apply(encode_entry(Entry(PROPOSER, 1, 0, 0, [opening])), 1).answers
+        entry = Entry(proposer=PROPOSER, seq=1, answered_below=0, time_ms=0, commands=[opening])
+        answers = machine.apply(encode_entry(entry), term=1).answers
         assert answers is not None, "a new ledger admits its first session"
         self.session: int = answers[0]
 

@@ -1,6 +1,6 @@
 """Decides how a Raft follower handles an append: where to truncate, what to answer and how far to commit.
 
-It enforces four rules that unmodified pysyncobj breaks. docs/develop/consensus.md explains the IDs, such as A2:
+It enforces four rules that pysyncobj, the Raft library, breaks. IDs such as A2 refer to docs/develop/consensus.md.
 
 - Matching entries are kept, so a late or duplicate message never shortens the log (A2).
 - The log is truncated only at a real conflict, and never at or below the commit index. That would undo a committed
@@ -82,6 +82,7 @@ def check_append(
                 reason=f"entry {prev_index} is committed here in another term than the leader's {prev_term}"
             )
         return Mismatch(next_index=max(_first_of_term(log, prev_index), commit_index + 1))
+    # Count the leading entries that the log already has. Those below `first` are in a snapshot, and so committed.
     matching = 0
     while matching < len(entries):
         _, index, term = entries[matching]
@@ -91,10 +92,11 @@ def check_append(
             break
         matching += 1
     new_entries = entries[matching:]
+    # If the log already has an entry at the index of the first new one, the two conflict.
     cut_from = new_entries[0][1] if new_entries and new_entries[0][1] <= last else None
     if cut_from is not None and cut_from <= commit_index:
         return Divergence(reason=f"the leader would cut entry {cut_from}, which is committed here")
-    known_index = max(matched, commit_index)
+    known_index = max(matched, commit_index)  # the log is known to equal the leader's up to here
     return Accept(
         cut_from=cut_from,
         entries=new_entries,
@@ -104,6 +106,7 @@ def check_append(
 
 
 def _first_of_term(log: Log, index: int) -> int:
+    """Return the index of the oldest entry in memory that has the same term as the entry at `index`."""
     position = index - first_index(log)
     term = log[position][2]
     while position > 0 and log[position - 1][2] == term:

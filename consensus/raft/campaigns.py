@@ -1,5 +1,9 @@
 """Runs a node's side of Raft elections: holds pre-votes and answers vote requests.
 
+A *pre-vote* asks the members whether they would elect this node, without changing any term. A node that may have lost
+log entries (`must_catch_up`) votes only for a candidate whose pre-vote was unanimous, and says so with `only_if_all`.
+`Library` wraps pysyncobj, which runs the election itself.
+
 The rules are in `elections.py`. A node holds a pre-vote before it increments its term. It neither campaigns nor votes
 while its disk is full, and it does not campaign unless it is a member. IDs such as A8 refer to
 docs/develop/consensus.md.
@@ -20,6 +24,8 @@ LOG_MISSING_EVERY_S = 10.0
 
 
 class Campaigns:
+    """One node's election state, for use by the Raft thread."""
+
     def __init__(self, environment: Environment, library: Library, log: DurableLog) -> None:
         self._environment, self._library, self._log = environment, library, log
         self._name, self._links, self._clock = environment.node, environment.links, environment.clock
@@ -110,10 +116,12 @@ class Campaigns:
     def count_vote(self, peer: str, message: dict[str, Any]) -> None:
         """Count a vote, at most once per member and term (A8)."""
         term = self._library.term
-        if self._voters[0] != term:
-            self._voters = (term, set())
-        if message["term"] == term and peer in self._library.members and peer not in self._voters[1]:
-            self._voters[1].add(peer)
+        counted_term, voters = self._voters
+        if counted_term != term:
+            voters = set()
+            self._voters = (term, voters)
+        if message["term"] == term and peer in self._library.members and peer not in voters:
+            voters.add(peer)
             self._library.vote_message(peer, message)
 
     # -- the leader

@@ -26,7 +26,10 @@ DISK_FULL_RETRY_S = 0.5
 
 
 def is_urgent(command: bytes) -> bool:
-    """Return whether an entry must be flushed immediately. `--sync interval` defers the others, mostly marks."""
+    """Return whether an entry must be flushed immediately. `--sync interval` defers the others.
+
+    Most of the others record that a task was executed.
+    """
     return command[1:2] != b"\x00"  # `group_commit.py` sets the second byte
 
 
@@ -50,7 +53,8 @@ class DurableLog:
         self.disk_full: str | None = None
         self.urgent = False  # whether an unflushed change must not wait for the sync interval
         self._environment, self._library, self._sync_interval_s = environment, library, sync_interval_s
-        self._record_caught_up, self._has_caught_up = storage.caught_up, False
+        self._record_caught_up = storage.caught_up
+        self._has_caught_up = False  # true from `caught_up` until that fact is stored on disk
         self._sync_at = self._disk_retry_at = 0.0
         self.flush_count, self.flush_s = 0, 0.0
         self._acks: list[tuple[str, dict[str, Any]]] = []
@@ -91,6 +95,7 @@ class DurableLog:
         self._acks.append((peer, answer))
 
     def flush(self) -> None:
+        """Write or sync the journal, then send the pending acknowledgments. Drop them if the disk is full."""
         now = self._environment.clock()
         if self.disk_full is None or now >= self._disk_retry_at:
             try:
@@ -108,6 +113,7 @@ class DurableLog:
                     self._environment.links.send(peer, message)
 
     def _write_or_sync(self, now: float) -> None:
+        """Sync the journal if that is urgent or due, and otherwise only write it. Then store a pending catch-up."""
         if self._has_caught_up:
             self.urgent = True
         if self.journal.unsynced:
@@ -116,10 +122,8 @@ class DurableLog:
             else:
                 started_at = self._environment.clock()
                 self.journal.sync()
-                self.flush_count, self.flush_s = (
-                    self.flush_count + 1,
-                    self.flush_s + self._environment.clock() - started_at,
-                )
+                self.flush_count += 1
+                self.flush_s = self.flush_s + self._environment.clock() - started_at
                 self.urgent, self._sync_at = False, now + self._sync_interval_s
         if self._has_caught_up:
             self._record_caught_up()

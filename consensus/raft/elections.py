@@ -56,12 +56,17 @@ class PreVote:
     granted_if_unanimous: set[str] = field(default_factory=set)  # members whose vote counts only if all members agree
 
     def ask(self, *, now: float, lasts_s: float, only_if_all: bool) -> int:
+        """Start a new round with this node's own vote, and return its number.
+
+        `only_if_all` means that the vote counts only if all members agree.
+        """
         self.end()
         self.ends_at = now + lasts_s
         self.answered(self.node, self.round, granted=True, only_if_all=only_if_all)
         return self.round
 
     def answered(self, peer: str, round_: int, *, granted: bool, only_if_all: bool) -> None:
+        """Count a member's answer, if it grants the current round."""
         if round_ == self.round and granted:
             (self.granted_if_unanimous if only_if_all else self.granted_by).add(peer)
 

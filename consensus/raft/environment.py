@@ -38,7 +38,7 @@ class StateMachine(Protocol):
         ...
 
     def knows(self, proposer: int, seq: int) -> bool:
-        """Return whether this entry has already been applied."""
+        """Return whether the entry with this proposing process and sequence number has already been applied."""
         ...
 
     def proposes_soon(self) -> bool:

@@ -1,5 +1,8 @@
 """Wraps pysyncobj's node and gives its private state readable names. No other module imports pysyncobj.
 
+pysyncobj is a Raft library. Names such as `_SyncObj__raftLeader` are its private attributes, as Python mangles them. A
+*tick* is one iteration of its event loop.
+
 The library handles node states, terms, campaigns, and the counting of votes and matched entries. `_LibraryNode`
 overrides its defective methods and delegates them to `Decisions`. docs/develop/consensus.md lists each fix by its ID.
 """
@@ -33,7 +36,7 @@ PINNED = {  # SHA-256 of the files whose private names are overridden below; any
     "config.py": "fbbc7ff9f18e4d15a7fd563376e42f5bd192956879d4b810b056d5248b955698",
 }
 FOLLOWER = 0  # pysyncobj's value for the follower state
-_GLOBALS = threading.Lock()
+_GLOBALS = threading.Lock()  # held while pysyncobj's module globals are patched for one node
 
 
 class Decisions(Protocol):
@@ -152,7 +155,7 @@ class Library:
         self.follow(None)
 
     def follow(self, leader: str | None) -> None:
-        """Become a follower of `leader` and restart the election timeout. `None` means that no leader is known."""
+        """Become a follower of `leader` and restart the election timeout. `None` means no leader and no restart."""
         self.node._SyncObj__setState(FOLLOWER)
         self.node._SyncObj__raftLeader = None if leader is None else Node(leader)
         if leader is not None:
@@ -173,6 +176,7 @@ class Library:
         self.node._SyncObj__lastResponseTime[Node(peer)] = self._environment.clock()
 
     def start_leading(self) -> None:
+        """Run the library's own transition to leader, which `_LibraryNode` overrides."""
         SyncObj._SyncObj__onBecomeLeader(self.node)
 
     def replicate(self) -> None:

@@ -19,12 +19,14 @@ from dataclasses import dataclass
 
 from quorate.consensus.ledger.commands import Opcode, decode_entry
 
-MEMBERSHIP = b"\x02"
+MEMBERSHIP = b"\x02"  # the first byte of a log entry that changes the membership
 CATCH_UP_ENTRIES_MAX = 1_000  # a node is added once it lags by no more, so it delays commits by milliseconds at most
 
 
 @dataclass(frozen=True, slots=True)
 class GroupRecord:
+    """The members from the log entry at `index` on."""
+
     index: int
     members: tuple[str, ...]
 
@@ -67,7 +69,15 @@ def refusal(
 ) -> str | None:
     """Return why the leader must not append `change` now, or `None` if it may.
 
-    `missing_entries` gives the lag of each connected non-member, or `None` where it is unknown.
+    Args:
+        change: The proposed change.
+        group: The current members.
+        change_in_log: Whether the log has an earlier change that has not been applied yet.
+        own_term_applied: Whether the leader has applied an entry of its own term.
+        known: Whether this same proposal has already been applied.
+        proposer_lags: Whether the proposing node had not applied the previous change.
+        leader: The leader's address.
+        missing_entries: The lag of each connected non-member, or `None` where it is unknown.
     """
     added, removed = set(change.after) - set(change.before), set(change.before) - set(change.after)
     if known:

@@ -1,6 +1,10 @@
 """Handles the Raft messages from a node's peers.
 
-The pure modules in this package make the decisions. IDs such as A9 refer to docs/develop/consensus.md.
+Each message is validated and passed to the component that decides on it. `Library` wraps pysyncobj, which holds the
+term, the role and the commit index. Some message types keep pysyncobj's names: "next_node_idx" answers an append,
+"apply_command" forwards a proposal to the leader, and "timeout_now" transfers leadership.
+
+IDs such as A9 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -24,6 +28,8 @@ LOG = logging.getLogger("quorate.consensus")
 
 
 class MessageHandlers:
+    """Dispatches one node's incoming messages. The caller must stop the node once `broken` is set."""
+
     def __init__(
         self,
         environment: Environment,
@@ -78,6 +84,7 @@ class MessageHandlers:
                 self._machine.on_message(peer, message["data"])
 
     def _adopt_if_newer(self, message: dict[str, Any]) -> bool:
+        """Become a follower in the message's term if that term is newer, and return whether it was."""
         if message["term"] <= self._library.term:
             return False
         self._campaigns.adopt(message["term"])
@@ -128,10 +135,11 @@ class MessageHandlers:
                 self._take(decision)
                 if term_at(self._log.journal, decision.commit_index) == message["term"]:
                     self._log.caught_up()  # this node now has every committed entry, up to one of the current term
-                if not message["quiet"]:
+                if not message["quiet"]:  # a quiet append only updates the commit index and needs no answer
                     self._acknowledge(peer, message, decision.next_index, success=True)
 
     def _take(self, accept: Accept) -> None:
+        """Apply an accepted append to the log, the commit index and the membership."""
         if accept.cut_from is not None:
             self._log.cut(accept.cut_from)
         for entry in accept.entries:
@@ -140,6 +148,7 @@ class MessageHandlers:
         self._peers.regroup(self._log.groups.current)
 
     def _acknowledge(self, peer: str, message: dict[str, Any], next_index: int, *, success: bool) -> None:
+        """Queue the answer to a leader's message. It is sent after the next flush of the log."""
         answer = {
             "type": "next_node_idx",
             "term": self._library.term,
@@ -152,6 +161,7 @@ class MessageHandlers:
         self._log.acknowledge(peer, answer)
 
     def _snapshot_chunk(self, peer: str, message: dict[str, Any]) -> None:
+        """Store a chunk, and install the snapshot if it is complete. Otherwise report how many bytes have arrived."""
         if not self._follows(peer, message["term"]):
             return
         index = message["index"]
@@ -193,6 +203,7 @@ class MessageHandlers:
     # -- from a follower
 
     def _acknowledged(self, peer: str, message: dict[str, Any]) -> None:
+        """Handle a follower's answer to an append or a snapshot chunk, if this node still leads in that term."""
         if self._adopt_if_newer(message) or message["term"] < self._library.term or not self._library.is_leader():
             return
         try:

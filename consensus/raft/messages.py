@@ -11,7 +11,7 @@ from typing import Any
 from quorate.consensus.raft.append_check import LogEntry
 
 NUMBER_MAX = 1 << 63
-FIELDS: dict[str, dict[str, type]] = {
+FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message type
     "append_entries": {
         "term": int,
         "number": int,
@@ -21,7 +21,7 @@ FIELDS: dict[str, dict[str, type]] = {
         "entries": list,
         "quiet": bool,  # the message only updates the commit index and needs no answer
     },
-    "next_node_idx": {
+    "next_node_idx": {  # the answer to an append
         "term": int,
         "echo": int,
         "next_node_idx": int,
@@ -45,8 +45,8 @@ FIELDS: dict[str, dict[str, type]] = {
     "request_vote": {"term": int, "last_log_index": int, "last_log_term": int, "unanimous": bool},
     "response_vote": {"term": int},
     "newer_term": {"term": int},  # the answer to a message with an older term
-    "timeout_now": {"term": int},
-    "apply_command": {"command": bytes},  # versions after 0.1 also send "applied"
+    "timeout_now": {"term": int},  # the leader asks its successor to campaign immediately
+    "apply_command": {"command": bytes},  # a proposal for the leader; versions after 0.1 also send "applied"
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
     "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on
@@ -85,7 +85,7 @@ def entries_of(message: dict[str, Any]) -> list[LogEntry] | None:
 
 
 def hashes_of(message: dict[str, Any]) -> list[tuple[int, bytes]]:
-    """Return the well-formed `(index, hash)` checkpoints of a ping."""
+    """Return the well-formed `(log index, state hash)` pairs among a ping's first eight, for comparing replicas."""
     return [
         (entry[0], entry[1])
         for entry in message["hashes"][:8]

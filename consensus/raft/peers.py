@@ -1,4 +1,8 @@
-"""Keeps a node's peer connections and replication state in step with the Raft membership."""
+"""Keeps a node's peer connections and replication state in step with the Raft membership.
+
+A *learner* is a connected node that receives the log but is not a member. `Library` wraps pysyncobj and holds the
+current members.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +18,8 @@ INVITED_S = 10.0  # stop dialing an invited node after this long: the caller has
 
 
 class Peers:
+    """Dials the members and any invited nodes, and reports connection changes to Raft."""
+
     def __init__(self, environment: Environment, library: Library, replication: Replication) -> None:
         self._name, self._links = environment.node, environment.links
         self._library, self._replication = library, replication

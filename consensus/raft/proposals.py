@@ -1,8 +1,8 @@
 """Queues proposed commands, which a leader appends and any other node forwards to the leader.
 
-Queued proposals are appended and sent together, because ten entries wake each node about as often as one. Every node
-that runs tasks proposes its own marks, which are less urgent than claims. Marks therefore wait briefly while earlier
-entries are uncommitted.
+Queued proposals are appended and sent together, because sending ten entries wakes a follower about as often as sending
+one. Every node proposes *marks*, which record that its tasks were executed. Marks are not urgent, unlike the *claims*
+for which a task waits before it starts. Marks therefore wait briefly while earlier entries are uncommitted.
 
 A membership change is appended only if `membership.py` allows it. Otherwise it is dropped, and its proposer repeats it.
 Nothing is appended during a leadership transfer, because the successor's log would then be too short to win.
@@ -29,6 +29,8 @@ HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this lead
 
 
 class Proposals:
+    """One node's queue of proposals. Each Raft tick calls `take`."""
+
     def __init__(
         self,
         environment: Environment,
@@ -92,6 +94,7 @@ class Proposals:
             return
         self._appended_at = self._clock()
         for command, applied in commands:
+            # `change` is `None` for an ordinary command, which is always appended.
             change = membership.group_change(command)
             if change is None:
                 if command[:1] == membership.MEMBERSHIP:
@@ -104,6 +107,11 @@ class Proposals:
         self._library.replicate()
 
     def _may_change(self, change: membership.GroupChange, applied: int | None) -> bool:
+        """Return whether to append a membership change now.
+
+        If not, prepare for its repeat: dial a node that is to be added, or transfer leadership if this node is to be
+        removed. A *learner* is a connected node that receives the log but is not a member.
+        """
         learners = self._library.learners()
         is_known = self._machine.knows(change.proposer, change.seq)
         why = membership.refusal(

@@ -75,9 +75,10 @@ class RaftNode:
         self._name = environment.node
         self._clock, self._links, self._config = environment.clock, environment.links, environment.config
         self._ticked_at = self._clock()
-        self.before_wait: Callable[[float], float] = lambda wait_s: wait_s  # hook that wakes callers with answers
+        # Called before each wait, to wake the threads whose calls have been answered. It may shorten the wait.
+        self.before_wait: Callable[[float], float] = lambda wait_s: wait_s
 
-    # -- for the owner
+    # -- for the `Replica` that drives this node
 
     def members_at(self, index: int) -> tuple[str, ...]:
         """Return the members as of the committed entry `index`."""
@@ -110,6 +111,7 @@ class RaftNode:
         if keep_from > first:
             journal.deleteEntriesTo(keep_from - first)
         self.log.groups.compact(index)
+        # On disk, the log must reach back to the older snapshot, which is the fallback if the newest is corrupt.
         older = self.snapshots.older_index()
         if older is not None:
             journal.drop_segments_below(min(older, first_index(journal)))
@@ -150,6 +152,7 @@ class RaftNode:
                 self._handlers.broken = error
                 raise
             library.last_applied = index
+        # If another entry follows soon, its append carries the commit index.
         return applied < until and not self.proposals and not self._machine.proposes_soon()
 
     def take_proposals(self) -> None:
@@ -162,6 +165,7 @@ class RaftNode:
             self.replication.send_to(node, term=term, commit_index=commit_index, beat=beat, now=now)
 
     def receive(self, wait_s: float) -> None:
+        """Flush the log, wait up to `wait_s` for network events, handle them, and flush again."""
         wait_s = self.before_wait(wait_s)
         self.log.flush()
         if self._is_busy():

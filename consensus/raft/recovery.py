@@ -1,4 +1,4 @@
-"""Reconciles the newest snapshot with the journal at startup (pure, except that it corrects the journal).
+"""Reconciles the newest snapshot with the journal, the Raft log on disk, at startup.
 
 A snapshot that is newer than the start of the log never causes entries to be lost (B2). The log is kept if it contains
 the snapshot's last entry. If it ends earlier or differs at that index, the node crashed while installing the snapshot,

@@ -1,8 +1,7 @@
 """The leader's side of replication: decides what each follower gets next, and handles its answers.
 
-The module is pure, except for the `send` function and the snapshot store that it is given. `next_index` and
-`match_index` are pysyncobj's own tables, keyed by its node objects. It computes the commit index from
-`match_index`.
+All I/O goes through the given `send` function and snapshot store. `next_index` and `match_index` belong to pysyncobj,
+the Raft library, and are keyed by its node objects. pysyncobj computes the commit index from `match_index`.
 
 Entries are pipelined: `next_index` advances when they are sent, and moves back only when a follower reports a mismatch
 (E1). The number of messages in flight is bounded. A follower that needs entries that are no longer in memory gets a
@@ -41,7 +40,7 @@ class MessageNumbers:
     sent: int = 0
     _linked_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when its connection last changed
     _went_back_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when the leader last went back
-    _in_flight: dict[str, list[int]] = field(default_factory=dict)
+    _in_flight: dict[str, list[int]] = field(default_factory=dict)  # by peer: the numbers of unanswered appends
 
     def begin(self) -> None:
         """Start a new term as leader. The numbering continues from the previous term."""
@@ -61,9 +60,11 @@ class MessageNumbers:
         return len(self._in_flight.get(peer, ()))
 
     def is_current(self, peer: str, echo: int) -> bool:
+        """Return whether `echo`, the number that an answer returns, was sent on the current connection."""
         return self._linked_at.get(peer, 0) < echo <= self.sent
 
     def answered(self, peer: str, echo: int) -> None:
+        """Stop counting the messages up to number `echo` as in flight."""
         waiting = self._in_flight.get(peer)
         if waiting and waiting[0] <= echo:
             self._in_flight[peer] = [number for number in waiting if number > echo]
@@ -101,7 +102,7 @@ class Replication:
         self._chunk_bytes = chunk_bytes
         self._transfers: dict[Any, Transfer] = {}
         self._round_messages: dict[int, dict[str, Any]] = {}
-        self._caught_up: set[Any] = set()
+        self._caught_up: set[Any] = set()  # followers that report having every entry that they ever acknowledged
 
     def begin(self) -> None:
         self.numbers.begin()
@@ -150,7 +151,7 @@ class Replication:
         """
         if node not in self.next_index:
             return
-        if self.next_index[node] <= first_index(self._log):
+        if self.next_index[node] <= first_index(self._log):  # the preceding entry is no longer in memory
             self._send_snapshot(node, term=term, beat=beat, now=now)
             return
         if (transfer := self._transfers.pop(node, None)) is not None:
@@ -200,7 +201,7 @@ class Replication:
         self, next_index: int, term: int, commit_index: int, *, quiet: bool, empty: bool = False
     ) -> dict[str, Any]:
         """Return the append that starts at `next_index`, reusing this round's message if there is one."""
-        cache_key = -next_index if empty else next_index
+        cache_key = -next_index if empty else next_index  # the sign separates heartbeats from appends with entries
         message = self._round_messages.get(cache_key)
         if message is None:
             message = self._round_messages[cache_key] = {
@@ -216,6 +217,7 @@ class Replication:
         return message
 
     def _send_snapshot(self, node: Any, *, term: int, beat: bool, now: float) -> None:
+        """Start or continue a snapshot transfer. Switch to a newer snapshot if this one is outdated or refused."""
         transfer = self._transfers.get(node)
         if transfer is None:
             file = self._snapshots.newest_file()
@@ -242,7 +244,7 @@ def _batch_from(log: Log, start: int) -> list[LogEntry]:
     size = 0
     for position in range(start, min(len(log), start + BATCH_ENTRIES_MAX)):
         entry = log[position]
-        size += len(entry[0]) + 24
+        size += len(entry[0]) + 24  # the command, plus an allowance for its index, term and framing
         if entries and size > BATCH_BYTES_MAX:
             break
         entries.append(entry)

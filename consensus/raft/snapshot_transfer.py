@@ -1,4 +1,4 @@
-"""Decides which chunk of a snapshot to send to a follower next (pure, except for reading the given file).
+"""Decides which chunk of a snapshot the Raft leader sends to a follower next. The caller does the sending.
 
 Chunks are identified by their offset, and the follower answers with the number of bytes that it has. A transfer
 therefore resumes after a lost chunk, a lost connection or a pause of the leader. A window of chunks is in flight.
@@ -40,7 +40,7 @@ class Transfer:
     file: SnapshotFile
     progress_at: float
     chunk_bytes: int = CHUNK_BYTES
-    sent: int = 0
+    sent: int = 0  # bytes, like `acknowledged`
     acknowledged: int = 0
     restarts: int = 0  # how often the follower discarded the file, because it restarted or the file is corrupt
 
@@ -62,6 +62,7 @@ class Transfer:
         return self._message(self.acknowledged, b"")
 
     def answered(self, offset: int, now: float) -> None:
+        """Record that the follower has the first `offset` bytes."""
         if offset > self.acknowledged:
             self.progress_at = now
         elif offset < self.acknowledged:  # the follower started over

@@ -1,5 +1,8 @@
 """Merges ledger calls of the same kind into one command, and gives each call its part of the answer.
 
+The *ledger* is the state that Raft replicates, and a *key* is the integer ID of a task. A log entry holds several
+commands and gets one answer for each. In the answer to a merged command, a *row* is the values for one key.
+
 On every node, one command with 32 keys is much cheaper to apply than 32 commands with one key. Calls that are answered
 per key (claim, release, fail) therefore share a command, unless a key would appear twice. Calls of the same kind on the
 same key keep their order. Calls of different kinds are concurrent and have no defined order.
@@ -37,6 +40,7 @@ class AnswerLocation:
     stride: int = 0
 
     def of(self, answers: Sequence[Any]) -> Any:
+        """Return this call's part of an entry's answers. A refusal, which is a dict, is returned whole."""
         answer = answers[self.command]
         if not self.shared or isinstance(answer, dict):
             return answer
@@ -62,11 +66,13 @@ class CommandBatch:
         self._merged: list[_MergedCommand] = []
 
     def add(self, command: list[Any]) -> None:
+        """Add a call that needs a command of its own."""
         self._open.pop(command[0], None)  # later calls of this kind must not be merged ahead of this one
         self._calls.append((len(self._commands), None))
         self._commands.append(command)
 
     def add_mergeable(self, part: MergeableCommand) -> None:
+        """Add a call to the open command of its kind, or start a new one if that is full or has one of its keys."""
         shared = self._open.get(part.opcode)
         if (
             shared is None
@@ -84,7 +90,7 @@ class CommandBatch:
         rows_by_command: dict[int, dict[int, int]] = {}
         for position, numbers in self._merged:
             keys = sorted(numbers)
-            flat: list[int] = self._commands[position][2]
+            flat: list[int] = self._commands[position][2]  # the command's list of pairs, still empty
             previous_key = 0  # keys are encoded as gaps; see `ledger/commands.py`
             for key in keys:
                 flat += (key - previous_key, numbers[key])

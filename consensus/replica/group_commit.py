@@ -1,4 +1,8 @@
-"""Batches ledger calls into Raft entries and distributes the answers (pure; the time is an argument).
+"""Batches ledger calls into Raft entries and distributes the answers. It does no I/O and reads no clock.
+
+The *ledger* is the state that Raft replicates. A node's calls take effect only after the ledger has opened a *session*
+for it. An entry is identified by `proposer`, the random ID of this process, and a sequence number, `seq`. Its
+`answered_below` tells the ledger which stored answers it may discard.
 
 Calls accumulate while entries are in flight, so a busy group commits many calls together and an idle group commits each
 one immediately. Calls of the same kind share a command (`command_batch.py`). An unanswered entry is proposed again
@@ -23,16 +27,17 @@ from quorate.consensus.ledger.refusals import RefusalCode, has_code
 from quorate.consensus.raft.membership import MEMBERSHIP
 from quorate.consensus.replica.command_batch import AnswerLocation, CommandBatch, MergeableCommand
 
-WINDOW_ENTRIES_MAX = 16
+WINDOW_ENTRIES_MAX = 16  # entries in flight
 ENTRY_CALLS_MAX = 1024
 CALLS_MAX = 100_000
 CALLS_BYTES_MAX = 64 << 20
 GATHER_S = 0.002  # about the latency of an entry; a longer wait only adds delay, and a shorter one makes small batches
-REPEAT_FIRST_S = 0.3
+REPEAT_FIRST_S = 0.3  # the wait before an unanswered entry is proposed again; it doubles up to REPEAT_LAST_S
 REPEAT_LAST_S = 2.0
 UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger stores all answers from the oldest of these on
 UNKNOWN_KEPT_S = 60.0
-# With `--sync interval`, a power failure may lose these commands. docs/develop/consensus.md describes the recovery.
+# The commands whose flush `--sync interval` defers, so that a power failure may lose them.
+# docs/develop/consensus.md describes the recovery.
 LAZY = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
 REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"  # entry prefixes: whether the flush may be deferred
 
@@ -45,7 +50,7 @@ class Call:
     end: Callable[[Any, ConsensusError | None], None]
     deadline: float
     size_bytes: int = 32  # an upper estimate of the encoded command
-    needs_session: bool = False
+    needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
     urgent: bool = False  # flush the entry before acknowledging it, whatever its commands
     alone: bool = False  # a membership change needs an entry of its own
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
@@ -64,6 +69,8 @@ class Call:
 
 @dataclass(slots=True, kw_only=True)
 class _InFlightEntry:
+    """An entry that has been proposed but not answered. It is proposed again at `repeat_at`."""
+
     calls: dict[int, Call]  # the calls that still wait for an answer, by position in the entry
     locations: list[AnswerLocation]  # the location of each call's answer, by position
     data: bytes
@@ -98,6 +105,7 @@ class GroupCommit:
     _check_at: float = float("inf")  # a lower bound on the next deadline
 
     def add(self, call: Call) -> None:
+        """Queue a call, or refuse it if the queue is full."""
         if len(self.waiting) >= CALLS_MAX or self.waiting_bytes + call.size_bytes > CALLS_BYTES_MAX:
             call.fail(
                 Refused(
@@ -131,12 +139,12 @@ class GroupCommit:
                     f"call {call_id} is not known in this process and cannot be repeated: read the current state instead"
                 )
             )
-        elif entry is not None:
+        elif entry is not None:  # still in flight, so wait for its answer
             entry.calls[position] = call
             self._check_at = min(self._check_at, call.deadline)
-        elif kept is not None and kept.answers is not None:
+        elif kept is not None and kept.answers is not None:  # the answer has arrived since
             _finish(call, kept.locations[position].of(kept.answers))
-        elif kept is not None:
+        elif kept is not None:  # propose the entry again
             del self.unknown[seq]
             self.in_flight[seq] = _InFlightEntry(
                 calls={position: call}, locations=kept.locations, data=kept.data, repeat_at=now, unknown=True
@@ -172,9 +180,9 @@ class GroupCommit:
             else:
                 batch.add_mergeable(call.mergeable)
         commands, locations = batch.finish()
-        settled = min(min(self.in_flight, default=seq), min(self.unknown, default=seq))
+        answered_below = min(min(self.in_flight, default=seq), min(self.unknown, default=seq))
         try:
-            data = encode_entry(Entry(self.proposer, seq, settled, time_ms, commands))
+            data = encode_entry(Entry(self.proposer, seq, answered_below, time_ms, commands))
         except (OverflowError, TypeError, ValueError) as error:
             for call in calls:
                 call.fail(Refused(f"a value in this call, or in one batched with it, cannot be encoded: {error}"))
@@ -210,7 +218,7 @@ class GroupCommit:
         """Take the calls for one entry from the queue. Without a session, take only the call that opens one."""
         calls: list[Call] = []
         deferred: list[Call] = []
-        size = 64
+        size = 64  # an allowance for the entry's own fields
         while self.waiting and len(calls) < ENTRY_CALLS_MAX:
             call = self.waiting[0]
             if calls and (size + call.size_bytes > ENTRY_BYTES_MAX or call.alone):
@@ -247,7 +255,7 @@ class GroupCommit:
         for position, call in entry.calls.items():
             location = entry.locations[position]
             answer = location.of(answers)
-            if not isinstance(answer, dict):
+            if not isinstance(answer, dict):  # a refusal is always a dict
                 call.finish(answer, None)
             elif call.needs_session and has_code(answer, RefusalCode.SESSION_CLOSED) and call.deadline > now:
                 if entry.session == self.session:  # otherwise this is a late answer from an earlier session
@@ -330,6 +338,7 @@ class GroupCommit:
 
 
 def _finish(call: Call, answer: Any) -> None:
+    """End a call with its answer, or with `Refused` if the answer is a refusal."""
     if isinstance(answer, dict) and "refused" in answer:
         call.fail(Refused(str(answer["refused"])))
     else:
@@ -337,7 +346,8 @@ def _finish(call: Call, answer: Any) -> None:
 
 
 def _finish_change(call: Call, group: tuple[str, ...]) -> None:
-    *_, requested = call.command(0)
+    """End a membership change: successfully if `group` is what it requested, otherwise with an unknown outcome."""
+    *_, requested = call.command(0)  # the command is [opcode, before, after], and ignores the session
     if requested == list(group):
         call.finish(requested, None)
     else:

@@ -1,4 +1,7 @@
-"""Tracks session leases on the monotonic clock (pure; the time is an argument).
+"""Tracks session leases on the monotonic clock. The caller passes the time.
+
+A *session* is the period in which a node may hold the rights to run tasks. Once it is closed, other nodes can take
+those tasks over.
 
 A node renews its session through the log. The leader notes when it saw each renewal, and closes a session that has not
 been renewed for `lease_s` plus a margin. A new leader gives every session a full lease. Wall clocks play no part.
@@ -14,7 +17,7 @@ from dataclasses import dataclass, field
 
 CHECK_EVERY_S = 0.5  # how often the leader checks the leases
 CHECK_GAP_MAX_S = 2 * CHECK_EVERY_S  # any longer gap between two checks counts as a pause of the leader
-NOT_HELD = (0, 0.0)
+NOT_HELD = (0, 0.0)  # the value of `OwnLease.held` without a session
 
 
 @dataclass(slots=True)
@@ -39,7 +42,7 @@ class LeaseTracker:
         expired: list[int] = []
         seen: dict[int, tuple[int, float]] = {}
         for number, renewals in open_sessions:
-            seen_renewals, seen_at = self._seen.get(number, (-1, now))
+            seen_renewals, seen_at = self._seen.get(number, (-1, now))  # -1 makes a new session count as renewed
             seen_at += paused_s
             if seen_renewals != renewals:
                 seen_at = now

@@ -1,5 +1,9 @@
 """The thread that owns a replica: its log, ledger, calls in flight and session.
 
+A *replica* is one Raft node with its copy of the *ledger*, the replicated state. A *call* is a command for the ledger
+with a deadline and a callback. The node's *session*, a lease that the ledger grants, must be open before its calls can
+take effect.
+
 Callers put calls into a queue, and the thread passes them to the replica and runs its ticks. Each call ends by its
 deadline. If the thread dies from an error, `on_failure` is called, all calls end, and later calls are refused.
 """
@@ -108,6 +112,7 @@ class RaftThread:
         for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, repair)
         self.replica.raft.before_wait = lambda wait_s: wakeups.before_wait(wait_s, time.monotonic())
+        # A joining node knows no members yet, so it dials the given peers.
         if not self.replica.raft.library.members:
             for peer in peers:
                 if peer != node:
@@ -121,6 +126,7 @@ class RaftThread:
 
     @property
     def certificate_ends(self) -> datetime | None:
+        """The expiry time of this node's certificate, or `None` without TLS."""
         identity = self._links.identity
         return None if identity is None else identity.ends
 
@@ -170,6 +176,7 @@ class RaftThread:
             self._thread.join(STOP_WITHIN_S)
 
     def _run(self) -> None:
+        """Run ticks until stopped. Then transfer leadership, end all calls and close the replica."""
         replica = self.replica
         self._wakeups.adopt()
         try:
@@ -194,12 +201,13 @@ class RaftThread:
             self._background.shutdown(wait=True, cancel_futures=True)
 
     def _step(self, wait_s: float) -> None:
+        """Pass on the queued calls and messages, run one tick, and update `has_session`."""
         self._woken = False
         while not self._calls.empty():
             call, call_id = self._calls.get_nowait()
             if call_id is not None:
                 self.replica.repeat(call_id, call)
-            elif call.opcode:
+            elif call.opcode:  # set only for commands that an older member may not support
                 self._awaiting_versions.append(call)
             else:
                 self.replica.add(call)

@@ -1,5 +1,9 @@
 """One node without threads: the ledger, its log, the calls in flight, the node's session and snapshots.
 
+The *ledger* is the state that Raft replicates, and a *call* is a command for it with a deadline and a callback. The
+node's *session* is a lease that the ledger grants: the node renews it, and the leader closes it when it expires.
+`group` is the `GroupCommit` that batches calls into entries, not the Raft membership.
+
 All external dependencies are constructor arguments: the disk (inside `storage`), links, clocks, randomness, and an
 executor that writes snapshots. The same code therefore runs under `RaftThread` in production and deterministically in
 the simulator.
@@ -65,7 +69,7 @@ class Replica:
         self.group = GroupCommit(rng.getrandbits(62))
         self.hashes = StateHashes(node)
         self.lease = OwnLease(config.lease_s)
-        self.status = b""
+        self.status = b""  # the application's status, sent to the peers in every ping
         self.newest_opcode = int(max(Opcode))  # the highest opcode that this version supports
         self.peer_opcodes: dict[str, int] = {}  # the highest opcode that each peer has reported
         self.peer_status: dict[str, tuple[float, bytes]] = {}
@@ -90,11 +94,12 @@ class Replica:
         return self.group.session
 
     def add(self, call: Call) -> None:
-        why = None if call.opcode <= KNOWN_TO_ALL else self._unsupported_error(call.opcode)
-        if why is None:
+        """Queue a call, or fail it if a member may not support its command."""
+        error = None if call.opcode <= KNOWN_TO_ALL else self._unsupported_error(call.opcode)
+        if error is None:
             self.group.add(call)
         else:
-            call.fail(why)
+            call.fail(error)
 
     def awaits_versions(self, call: Call) -> bool:
         """Return whether `add` would fail the call only because a member has not reported its version yet."""
@@ -133,9 +138,10 @@ class Replica:
     # -- for the Raft node (`StateMachine`)
 
     def apply(self, command: bytes, index: int, term: int) -> None:
+        """Apply a committed entry to the ledger, and end this node's calls in it."""
         kind = command[:1]
         if kind in (REGULAR, MEMBERSHIP):
-            entry = command[2:] if kind == REGULAR else command[1:]
+            entry = command[2:] if kind == REGULAR else command[1:]  # a regular entry also has an urgency byte
             applied = self.ledger.apply(entry, term)
             self._exclude_old_peers()
             if applied.proposer == self.group.proposer:
@@ -157,6 +163,7 @@ class Replica:
         return self.ledger.knows(proposer, seq)
 
     def ping(self, peer: str, message: dict[str, Any]) -> None:
+        """Record a peer's ping and answer it, or measure the round trip from a pong."""
         now = self._clock()
         if message["type"] == "pong":
             self.round_trips_ms[peer] = (now - message["at"]) * 1000
@@ -172,7 +179,7 @@ class Replica:
 
     def _unsupported_error(self, opcode: int) -> ConsensusError | None:
         """Return the reason why this command must not be proposed now, if there is one."""
-        if self._protocol_min >= MESSAGES_PROTOCOL:
+        if self._protocol_min >= MESSAGES_PROTOCOL:  # every node with this protocol knows all built-in commands
             return None
         members = self.raft.library.members
         known = {**self.peer_opcodes, self.node: self.newest_opcode}
@@ -252,11 +259,13 @@ class Replica:
         return end
 
     def _check_leases_and_hashes(self, now: float) -> None:
+        """As the leader, close expired sessions. On any node, raise if its state differs from a quorum's."""
         if self.raft.library.is_leader():
             open_sessions = [
                 (number, session.renewals) for number, session in self.ledger.sessions.items() if session.open
             ]
             for number in self._lease_tracker.overdue(self.raft.library.term, open_sessions, now):
+                # The ledger ignores this command if the count of renewals has changed in the meantime.
                 command = [Opcode.CLOSE_SESSION, number, dict(open_sessions)[number]]
                 self._add_internal_call(command, lambda _answer, _error: None, now)
         divergence = self.hashes.divergence(self.raft.library.members)

@@ -1,8 +1,8 @@
 """Takes a snapshot incrementally, a few milliseconds per tick, while commits continue.
 
-The ledger's state is frozen at one index with copy-on-write. Each tick serializes a section and passes it to a
-background executor, which writes it. The last background job flushes and renames the file, and deletes all but the
-newest two snapshots. Only then does the log drop the entries that the snapshot covers.
+The ledger (the replicated state) is frozen at one index with copy-on-write. Each tick of the Raft loop serializes a
+section and passes it to a background executor, which writes it. The last background job flushes and renames the file,
+and deletes all but the newest two snapshots. Only then does the log drop the entries that the snapshot covers.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ RETRY_S = 5.0  # after a full disk
 
 
 class SnapshotJob:
+    """Takes one node's snapshots, one at a time. The Raft thread calls `step` in each tick."""
+
     def __init__(
         self, store: SnapshotStore, background: Executor, config: LedgerConfig, *, index: int, now: float
     ) -> None:
@@ -37,7 +39,7 @@ class SnapshotJob:
         self._requested = False
         self._writer: SnapshotWriter | None = None
         self._sections: Iterator[tuple[str, bytes]] | None = None
-        self._index = 0
+        self._index = 0  # the log index of the snapshot in progress; `_last_index` is that of the previous one
         self._pending_writes: deque[Future[None]] = deque()
         self._finish: Future[None] | None = None
 
@@ -60,7 +62,7 @@ class SnapshotJob:
         except DiskFull as full:
             LOG.error("snapshot_put_off: %s; retrying in %g s", full, RETRY_S)
             self.abort()
-            self._started_at = now - self._config.snapshot_every_s + RETRY_S
+            self._started_at = now - self._config.snapshot_every_s + RETRY_S  # so that the next one is due in RETRY_S
             self._retry_at = now + RETRY_S
             return None
 
@@ -94,6 +96,7 @@ class SnapshotJob:
     def _is_due(self, raft: RaftNode, now: float) -> bool:
         new_entries = raft.library.last_applied - self._last_index
         if new_entries <= 0:
+            # After an idle period, wait at least half an interval instead of taking a snapshot of the first entry.
             self._started_at = max(self._started_at, now - self._config.snapshot_every_s / 2)
             return False
         every_s, entries = self._config.snapshot_every_s, self._config.snapshot_entries
@@ -102,7 +105,7 @@ class SnapshotJob:
     def _begin(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> None:
         log, index = raft.log.journal, raft.library.last_applied
         position = index - first_index(log)
-        if position < 1:
+        if position < 1:  # a snapshot also stores the entry before its last one
             return
         self._requested, self._started_at, self._index = False, now, index
         head = SnapshotHead(last=log[position], before=log[position - 1], members=raft.members_at(index))

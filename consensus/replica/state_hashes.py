@@ -17,12 +17,15 @@ KEPT = 64  # checkpoints; a peer that lags further is compared once it has caugh
 
 
 class StateHashes:
+    """The recent hashes of this node and its peers, by *checkpoint*: a log index at which hashes are recorded."""
+
     def __init__(self, node: str) -> None:
         self._node = node
         self._checkpoints: dict[int, dict[str, bytes]] = {}  # index -> node -> hash
         self.newest: tuple[int, bytes] | None = None
 
     def applied(self, index: int, state_hash: bytes) -> None:
+        """Record this node's hash after it has applied entry `index`, if that is a checkpoint."""
         if index % CHECKPOINT_ENTRIES == 0:
             self.newest = (index, state_hash)
             self.record(self._node, index, state_hash)

@@ -1,5 +1,7 @@
 """Wakes the threads whose calls have ended, one after another.
 
+A *call* is a request that an application thread makes to the Raft thread. It ends when its log entry is applied.
+
 One entry ends the calls of many threads. If they were woken together, they would all compete for the GIL and delay the
 Raft thread after each of its system calls. They therefore form chains: the Raft thread wakes the first thread of each
 chain, and each woken thread wakes the next before it continues. If a chain stalls because one of its threads has
@@ -48,6 +50,7 @@ class Waiter:
             return
 
     def then(self, following: Waiter) -> None:
+        """Make `following` the next waiter in this one's chain."""
         self._next = following
 
 
@@ -57,9 +60,10 @@ class WakeupChains:
     def __init__(self) -> None:
         self._owner: int | None = None
         self._ended: list[Waiter] = []
-        self._chains: deque[tuple[float, list[Waiter]]] = deque()
+        self._chains: deque[tuple[float, list[Waiter]]] = deque()  # each with its start time, oldest first
 
     def adopt(self) -> None:
+        """Register the calling thread as the Raft thread."""
         self._owner = threading.get_ident()
 
     def close(self) -> None:
@@ -72,6 +76,7 @@ class WakeupChains:
         self._chains.clear()
 
     def ended(self, waiter: Waiter) -> None:
+        """Wake a waiter whose call has ended: in the next chain if this is the Raft thread, otherwise immediately."""
         if threading.get_ident() == self._owner:
             self._ended.append(waiter)
         else:
@@ -80,6 +85,7 @@ class WakeupChains:
     def wake_chains(self, now: float) -> None:
         """Wake all threads of stalled chains, and start new chains for the calls that have just ended."""
         chains = self._chains
+        # Drop the oldest chain once its last waiter has woken, or once it has run for longer than STALL_S.
         while chains and (chains[0][1][-1].woken or now - chains[0][0] > STALL_S):
             for waiter in chains.popleft()[1]:
                 if not waiter.woken:

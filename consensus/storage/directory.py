@@ -1,11 +1,14 @@
 """Creates, validates and opens a node's data directory.
 
+The directory holds the *journal* (the Raft log, in segment files), the snapshots, two *vote slots* (redundant files
+with the term and vote), and a *reserve* file that is deleted to free space on a full disk.
+
 The file `identity` is written last during the first start. Once it exists, the vote slots and the journal must exist
 too. If one is missing, the node refuses to start instead of recreating it. `identity` also stores the founding members,
 the sync mode, and the machine's boot ID at the last start.
 
 A node may lack data that it once acknowledged in two cases: its directory is new and may replace a lost one, or it uses
-`--sync interval` and the boot ID has changed, so a power failure may have lost the latest marks. Until it has caught
+`--sync interval` and the boot ID has changed, so a power failure may have lost unflushed entries. Until it has caught
 up, such a node must not help to elect a leader that lacks the data too (`Storage.must_catch_up`).
 """
 
@@ -60,6 +63,8 @@ class Storage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Identity:
+    """The contents of the file `identity`."""
+
     founders: tuple[str, ...]
     sync: SyncMode
     boot_id: str
@@ -145,6 +150,7 @@ def _open(disk: Disk, requested: _Identity, cluster: str, node: str, segment_byt
 
 
 def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str, node: str) -> None:
+    """Create the files of a new node, after removing any that an interrupted first start left behind."""
     existing = [name for name in names if name in SLOT_NAMES or is_segment(name) or is_snapshot(name)]
     if FIRST_START_NAME in names:
         for name in existing:
@@ -156,18 +162,20 @@ def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str,
     else:
         disk.create(FIRST_START_NAME).close()
     disk.sync_directory()
-    header = encode_header(FileKind.SEGMENT, cluster=cluster, node=node, extra=(1, 1))
+    header = encode_header(FileKind.SEGMENT, cluster=cluster, node=node, extra=(1, 1))  # segment 1, from index 1
     create_slots(
         disk,
         Vote(term=0, voted_for=None, first_segment=1, last_segment=1, synced_bytes=len(header)),
         cluster=cluster,
         node=node,
     )
-    create_segment(disk, number=1, first_index=1, cluster=cluster, node=node)[2].close()
+    _, _, segment_file = create_segment(disk, number=1, first_index=1, cluster=cluster, node=node)
+    segment_file.close()
     _replace_identity(disk, Reserve(disk), identity, cluster, node)
 
 
 def _replace_identity(disk: Disk, reserve: Reserve, identity: _Identity, cluster: str, node: str) -> None:
+    """Write the identity file. If the disk is full, delete the reserve and try once more."""
     try:
         _write_identity(disk, identity, cluster, node)
     except OSError as error:
@@ -226,7 +234,8 @@ def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
         if newest is None and not journal.is_blank:
             raise DataDirectoryError(f"the journal was emptied for a snapshot that is missing: restore it, or {REJOIN}")
         return
-    first, snapshot_index = journal[0][1], 0 if newest is None else newest.head.index
+    _, first, _ = journal[0]
+    snapshot_index = 0 if newest is None else newest.head.index
     if first > snapshot_index + 1:
         details = " ".join(snapshots.damaged) or "A snapshot is missing."
         raise DataDirectoryError(

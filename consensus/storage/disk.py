@@ -47,6 +47,8 @@ def is_full(error: OSError) -> bool:
 
 
 class DiskFile(Protocol):
+    """An open file. Its writes are durable only after `sync`."""
+
     def write(self, data: bytes) -> None:
         """Append all of `data`. If this raises, a part of it may have been appended."""
 
@@ -84,6 +86,8 @@ def _writing(path: Path) -> Iterator[None]:
 
 
 class DirectoryDisk:
+    """The `Disk` for a real directory."""
+
     def __init__(self, path: Path) -> None:
         self._path = path
 

@@ -1,5 +1,9 @@
 """The Raft log: entries in memory, and their append-only copy on disk.
 
+On disk, the log is a series of *segment* files. Two *vote slots*, small redundant files, record the term, the vote and
+how far the segments reach. The *reserve* is a placeholder file that is deleted so that a vote fits on a full disk. An
+entry in memory is `(command, index, term)`.
+
 `add` only buffers an entry. `sync` encodes the buffered entries, writes them together and calls `fdatasync` once. It
 then writes a *seal*, which proves to the next start that the batch was flushed. `write` does the same without the flush
 and the seal, for `--sync interval`.
@@ -77,7 +81,7 @@ class Journal:
         self._pending_bytes = 0
         self._batch = bytearray()  # encoded, not yet synced
         self._written = 0  # the number of bytes of `_batch` that have been written
-        self._synced_bytes = found.end_bytes
+        self._synced_bytes = found.end_bytes  # the flushed length of the newest segment, where `_batch` starts
         self._roll_wanted = False
         self._next_segment: tuple[Segment, Header, DiskFile] | None = None  # until the vote slots record it
         self._closed = False
@@ -113,6 +117,7 @@ class Journal:
         self._roll_wanted = True
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
+        """Truncate the log from this position on."""
         if entryFrom < len(self._entries):
             index = self._entries[entryFrom][1]
             del self._entries[entryFrom:]
@@ -199,6 +204,7 @@ class Journal:
         """Do nothing, because a stored commit index could be beyond the end of the log."""
 
     def getRaftCommitIndex(self) -> int:
+        """Return the index of the log's initial entry, because no commit index is stored."""
         return 1
 
     def onOneSecondTimer(self) -> None:
@@ -207,6 +213,7 @@ class Journal:
     # -- internals
 
     def _record(self, kind: int, index: int, term: int, payload: bytes) -> None:
+        """Buffer a record for the next write."""
         self._pending.append((kind, index, term, payload))
         self._pending_bytes += record_size_bytes(len(payload))
         self.unsynced = True
@@ -218,6 +225,7 @@ class Journal:
         self._write_batch()
 
     def _roll_if_due(self) -> None:
+        """Finish this segment and start the next, if the pending records do not fit or the log was cleared."""
         end = self._synced_bytes + len(self._batch)
         full = end + self._pending_bytes > self._segment_bytes_max and end > self._header_bytes
         if full or self._roll_wanted:
@@ -247,6 +255,7 @@ class Journal:
         self._roll_wanted = False
 
     def _encode(self) -> None:
+        """Move the pending records into `_batch`."""
         start, seed, segment = self._synced_bytes, self._seed, self._segments[-1]
         for kind, index, term, payload in self._pending:
             self._batch += encode_record(
@@ -303,6 +312,7 @@ class Journal:
         return replace(self._votes.vote, last_segment=self._segments[-1].number, synced_bytes=self._synced_bytes)
 
     def _write_vote(self, vote: Vote) -> None:
+        """Write the vote slots. If the disk is full, delete the reserve and try once more."""
         try:
             self._votes.write(vote)
         except OSError as error:

@@ -1,5 +1,8 @@
 """The formats of the files in a node's data directory, and the scan that validates a journal segment.
 
+The *journal* is the Raft log, stored in *segment* files. Its records are written in batches, with one flush per batch.
+A record is a log entry, a *cut* that truncates the log from an index on, or a seal.
+
 Every file starts with a header: magic number, format version, header length, msgpack `[cluster, node, ...]`, zero
 padding to a multiple of 8, and CRC32C. Future formats must keep this layout, so that a newer version is reported as
 such and not as corruption.
@@ -29,6 +32,7 @@ from quorate.consensus.errors import DataDirectoryError
 
 FORMAT_VERSION = 2  # format 1 had the two files `journal` and `vote`, without headers
 RECORD_BYTES_MAX = 1 << 24  # entries are below 64 KiB, so a length above this is corrupt
+# The advice in error messages about a damaged directory.
 REJOIN = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
 
 LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
@@ -36,17 +40,19 @@ LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
 KIND_ENTRY, KIND_CUT, KIND_SEAL = 0, 1, 2
 _MARKER = b"QJR"
 _MARKER_NUMBER = int.from_bytes(_MARKER, "little")
-_RECORD = struct.Struct("<IIQQQI")
-_CHECKED = struct.Struct("<QQQI")
-_LENGTHS = struct.Struct("<II")
+_RECORD = struct.Struct("<IIQQQI")  # length, CRC, index, term, batch, and the kind with the marker
+_CHECKED = struct.Struct("<QQQI")  # the fields of `_RECORD` that the CRC covers: all but the first 8 bytes
+_LENGTHS = struct.Struct("<II")  # length and CRC
 _MARKER_OFFSET = _RECORD.size - len(_MARKER)
 _PADDING = tuple(bytes(count) for count in range(8))
-_HEADER = struct.Struct("<4sHH")
+_HEADER = struct.Struct("<4sHH")  # magic number, format version and header length
 _CRC = struct.Struct("<I")
 _32_BITS = 0xFFFFFFFF
 
 
 class FileKind(Enum):
+    """The magic number at the start of each kind of file."""
+
     IDENTITY = b"QIDN"
     SEGMENT = b"QJRN"
     VOTE = b"QVOT"
@@ -63,6 +69,8 @@ class Damaged(ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Header:
+    """A decoded file header. `extra` has the fields after the cluster and the node."""
+
     size_bytes: int
     cluster: str
     node: str
@@ -72,7 +80,7 @@ class Header:
 
 def encode_header(kind: FileKind, *, cluster: str, node: str, extra: tuple[Any, ...] = ()) -> bytes:
     body = bytes(msgpack.packb([cluster, node, *extra]))
-    size = -(-(_HEADER.size + len(body) + _CRC.size) // 8) * 8
+    size = -(-(_HEADER.size + len(body) + _CRC.size) // 8) * 8  # rounded up to a multiple of 8
     data = (_HEADER.pack(kind.value, FORMAT_VERSION, size) + body).ljust(size - _CRC.size, b"\0")
     return data + _CRC.pack(crc32c(data))
 
@@ -125,10 +133,12 @@ def open_body(data: bytes, offset: int) -> Any:
 
 
 def record_size_bytes(payload_bytes: int) -> int:
+    """Return the size of a record on disk, including its padding to a multiple of 8."""
     return (_RECORD.size + payload_bytes + 7) & ~7
 
 
 def encode_record(kind: int, index: int, term: int, payload: bytes, *, batch: int, offset: int, seed: int) -> bytes:
+    """Encode a journal record that will be written at `offset`, in the batch that starts at offset `batch`."""
     checked = _CHECKED.pack(index, term, batch, kind | _MARKER_NUMBER << 8) + payload
     checksum = crc32c(checked, (seed + offset) & _32_BITS)
     return _LENGTHS.pack(len(payload), checksum) + checked + _PADDING[-(_RECORD.size + len(payload)) & 7]
@@ -158,7 +168,7 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
         length, checksum, index, term, _, marker_and_kind = unpack(data, offset)
         start = offset + header_bytes
         end = start + length
-        next_record = (end + 7) & -8
+        next_record = (end + 7) & -8  # rounded up to a multiple of 8
         if marker_and_kind >> 8 != _MARKER_NUMBER or length > RECORD_BYTES_MAX or next_record > size:
             break
         if crc32c(view[offset + 8 : end], (seed + offset) & _32_BITS) != checksum:

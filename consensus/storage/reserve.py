@@ -1,4 +1,7 @@
-"""A placeholder file that is deleted on a full disk, to free the space that a start or a vote needs."""
+"""A placeholder file that is deleted on a full disk, to free the space that a start or a vote needs.
+
+A Raft node must write a few small files to start or to vote, even when its log has filled the disk.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,8 @@ _CALLS_BETWEEN_TRIES = 256  # avoids writing a whole MiB on every sync while the
 
 
 class Reserve:
+    """The placeholder file of one data directory. The journal calls `restore` after every flush."""
+
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self._present = RESERVE_NAME in disk.names() and disk.size_bytes(RESERVE_NAME) == RESERVE_BYTES

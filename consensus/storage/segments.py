@@ -1,5 +1,8 @@
 """Creates the journal's segment files, and reads and repairs them at startup.
 
+The *journal* is the Raft log on disk. The *vote slots* are two small files that store a `Vote`: the term and vote, the
+numbers of the oldest and newest segment, and how far the newest was flushed.
+
 Segments are numbered consecutively and named `journal-<number>-<first index>.seg`. The index alone would be ambiguous,
 because after a truncation two segments can start at the same index. The vote slots record which numbers must exist, so
 any missing segment is detected.
@@ -34,6 +37,8 @@ _NAME = re.compile(r"journal-(\d{10})-(\d{20})\.seg")
 
 @dataclass(slots=True, kw_only=True)
 class Segment:
+    """One file of the journal."""
+
     number: int
     name: str
     last_index: int = 0  # the highest index of any entry, including truncated ones
@@ -95,6 +100,7 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Rec
         segments.append(segment)
         size = disk.size_bytes(segment.name)
         synced_bytes = expected.synced_bytes if number == expected.last_segment else size
+        # The valid records end before the flushed length, or a later record proves that the bad bytes were flushed.
         if result.good_bytes < synced_bytes or result.proof is not None:
             raise _damage(segment.name, result.good_bytes, "the damaged data had been acknowledged")
         if result.good_bytes < size:
@@ -125,11 +131,13 @@ def _names(disk: Disk) -> dict[int, str]:
 def _remove_unfinished(
     disk: Disk, names: dict[int, str], expected: Vote, cluster: str, node: str, repairs: list[str]
 ) -> None:
+    """Remove an empty segment that follows the last recorded one, from the disk and from `names`."""
     number = expected.last_segment + 1
     name = names.get(number)
     if name is None:
         return
-    header = encode_header(FileKind.SEGMENT, cluster=cluster, node=node, extra=(number, int(name[19:39])))
+    first_index = int(name[19:39])  # the second number in the name
+    header = encode_header(FileKind.SEGMENT, cluster=cluster, node=node, extra=(number, first_index))
     if disk.size_bytes(name) > len(header):
         return  # it has records, so its creation was not interrupted; the caller refuses it
     disk.remove(name)
@@ -141,10 +149,11 @@ def _remove_unfinished(
 def _read_segment(
     disk: Disk, number: int, name: str, entries: list[LogEntry], cluster: str, node: str
 ) -> tuple[Segment, Header, Scan]:
+    """Read one segment, and replay its records onto `entries`."""
     data = disk.read(name)
     try:
         header = read_header(data, FileKind.SEGMENT, name=name, cluster=cluster, node=node)
-        if header.extra[0] != number:
+        if header.extra[0] != number:  # `extra` is (number, first index)
             raise DataDirectoryError(f"{name} is segment {header.extra[0]} under a wrong name: {REJOIN}")
         result = scan(data, header, entries)
     except Damaged as damage:

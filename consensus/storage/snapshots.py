@@ -1,5 +1,8 @@
 """Writes, reads and receives snapshot files, and keeps the newest two.
 
+A snapshot is a copy of the *ledger*, the state that Raft replicates. The *journal* is the Raft log on disk, and a log
+entry is `(command, index, term)`.
+
 A file `snapshot-<index>-<term>` has a header, sections, and finally the SHA-256 of all preceding bytes. A section is a
 u64 length, u32 CRC32C, u16 name length, u16 version, the name and the data. The first section, `head`, has the last two
 log entries and the members, and the others have the ledger's tables. The header names the node that wrote the file,
@@ -33,7 +36,7 @@ KEPT = 2  # the older snapshot is the fallback if the newest is corrupt
 WRITE_BYTES = 1 << 20  # per write; `TemporaryFile` flushes between writes
 SECTION_VERSION = 1
 _SECTION = struct.Struct("<QIHH")
-_CHECKED = struct.Struct("<QHH")
+_CHECKED = struct.Struct("<QHH")  # the fields of `_SECTION` other than the CRC, which covers them
 _DIGEST_BYTES = hashlib.sha256().digest_size
 _HEAD = "head"
 _NAME = re.compile(r"snapshot-(\d{20})-(\d{20})")
@@ -60,18 +63,22 @@ class SnapshotHead:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
+    """A decoded snapshot. `sections` has the name and data of each section after the head."""
+
     head: SnapshotHead
     sections: list[tuple[str, bytes]]
 
 
 class SnapshotStore:
+    """The snapshots in one data directory. `damaged` has a message for each corrupt file that was found."""
+
     def __init__(self, disk: Disk, *, cluster: str, node: str) -> None:
         self.damaged: list[str] = []
         self._disk, self._cluster, self._node = disk, cluster, node
         self._lock = threading.Lock()
         self._corrupt: set[str] = set()
         self._pins: Counter[str] = Counter()
-        self._temporary = 0
+        self._temporary = 0  # a counter for the names of temporary files
         self._receiver: SnapshotReceiver | None = None
         for name in disk.names():
             if _TEMPORARY.fullmatch(name):
@@ -149,7 +156,9 @@ class SnapshotStore:
             return f"snapshot-{purpose}-{self._temporary}.tmp"
 
     def _install(self, temporary: str, last: LogEntry) -> None:
-        name = f"snapshot-{last[1]:020d}-{last[2]:020d}"
+        """Give a complete snapshot its final name, and delete the corrupt and outdated ones."""
+        _, index, term = last
+        name = f"snapshot-{index:020d}-{term:020d}"
         with self._lock:
             self._disk.rename(temporary, name)
             self._disk.sync_directory()
@@ -165,6 +174,7 @@ class SnapshotStore:
             self._prune()
 
     def _prune(self) -> None:
+        """Delete all but the newest two snapshots, except those that are pinned. The caller holds the lock."""
         for name in self._names()[:-KEPT]:
             if self._pins[name] <= 0:
                 del self._pins[name]
@@ -315,6 +325,7 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
 
 
 def _read_section(data: bytes, offset: int, end: int) -> tuple[tuple[str, bytes], int]:
+    """Return the `(name, data)` of the section at `offset`, and the offset of the next section."""
     name_start = offset + _SECTION.size
     if name_start > end:
         raise Damaged(offset, "the snapshot is truncated")

@@ -1,4 +1,4 @@
-"""A file that is written under a temporary name, and then either renamed or removed."""
+"""A snapshot file that is written under a temporary name, and then either renamed or removed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from quorate.consensus.storage.disk import Disk, DiskFull, is_full
 
-SYNC_EVERY_BYTES = 1 << 20  # one large flush at the end would delay the journal's flushes
+SYNC_EVERY_BYTES = 1 << 20  # one large flush at the end would delay the flushes of the Raft log
 
 
 class TemporaryFile:
@@ -15,7 +15,7 @@ class TemporaryFile:
     def __init__(self, disk: Disk, name: str) -> None:
         self.name = name
         self.size_bytes = 0
-        self.ended = False
+        self.ended = False  # whether the file has been renamed or removed
         self._disk = disk
         self._unsynced_bytes = 0
         try:

@@ -1,5 +1,7 @@
 """Stores the Raft term, the vote and the extent of the journal in two redundant slots.
 
+The *journal* is the Raft log, stored in numbered *segment* files.
+
 The files `vote.0` and `vote.1` each have a header and the checksummed body `[counter, term, vote, first segment, last
 segment, synced bytes]`. They are overwritten and flushed one after the other, so one is always intact. Losing one slot
 is harmless, because nothing is sent until both are written. If both are corrupt, the node refuses to start.
@@ -36,6 +38,8 @@ _END_MARK_OFFSET = 2 * SLOT_BYTES  # in its own sector after the header and slot
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vote:
+    """The contents of a slot, apart from its counter: Raft's term and vote, and the extent of the journal."""
+
     term: int
     voted_for: str | None
     first_segment: int  # older segments were deleted by compaction
@@ -72,7 +76,7 @@ class VoteSlots:
         self._counter, self.vote, newest = max(intact, key=lambda slot: slot[0])
         self.vote = _with_end_mark(self.vote, disk.read(SLOT_NAMES[0], _END_MARK_OFFSET, SLOT_BYTES))
         self._files: list[DiskFile] = [disk.open(name) for name in SLOT_NAMES]
-        if len(intact) == 1 or intact[0][0] != intact[1][0]:
+        if len(intact) == 1 or intact[0][0] != intact[1][0]:  # one slot is corrupt, or their counters differ
             self._rewrite(order=(1 - newest, newest))
 
     def write(self, vote: Vote) -> None:
@@ -125,6 +129,7 @@ def _encode(counter: int, vote: Vote) -> bytes:
 
 
 def _read(data: bytes, name: str, cluster: str, node: str) -> tuple[int, Vote]:
+    """Return a slot's write counter and its vote, or raise `Damaged`."""
     header = read_header(data, FileKind.VOTE, name=name, cluster=cluster, node=node)
     counter, term, voted_for, first, last, synced = open_body(data, header.size_bytes)
     return counter, Vote(term=term, voted_for=voted_for, first_segment=first, last_segment=last, synced_bytes=synced)

@@ -150,6 +150,7 @@ def _make_signed(
     overwrite: bool,
     days: float,
 ) -> MadeCertificate:
+    """Create a key and a certificate signed by the CA, and write both. `who` describes their owner."""
     replaced = _check_absent((files.certificate, files.key), overwrite, f"it is the identity of {who}")
     authority = load_certificate(files.ca, "the CA certificate")
     authority_key = _load_key(files.ca.with_suffix(".key"), authority)
@@ -211,6 +212,7 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _names(node: str, host: str) -> list[x509.GeneralName]:
+    """Return the names that every node certificate has: the URI with the node's address, and its host."""
     try:
         return [x509.UniformResourceIdentifier(URI_PREFIX + node), _host_name(host)]
     except ValueError:
@@ -225,6 +227,7 @@ def _host_name(host: str) -> x509.GeneralName:
 
 
 def _alternative_name(host: str) -> x509.GeneralName:
+    """Validate an additional host name or IP address, and return it as a subject alternative name."""
     if not HOST_NAME.fullmatch(host):
         try:
             ipaddress.ip_address(host)

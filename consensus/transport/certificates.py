@@ -70,6 +70,8 @@ class TlsFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsContexts:
+    """A node's TLS contexts, for accepting peers and for dialing them."""
+
     server: ssl.SSLContext
     client: ssl.SSLContext
 

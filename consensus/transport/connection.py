@@ -1,4 +1,8 @@
-"""One peer connection, with its handshake state, peer and deadline."""
+"""One peer connection, with its handshake state, peer and deadline.
+
+The transport between Raft nodes uses one selector for all connections. After the optional TLS handshake, the dialing
+node sends a hello, the other answers with a welcome, and the first confirms.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +31,8 @@ class ConnectionState(enum.Enum):
 
 
 class Connection:
+    """The state of one socket. `host` is the remote IP address, and `peer` is the remote node's `host:port`."""
+
     __slots__ = (
         "deadline",
         "host",
@@ -56,6 +62,7 @@ class Connection:
 
     @property
     def who(self) -> str:
+        """The name of the other end for log messages."""
         return self.peer or self.host
 
     def watch(self, selector: selectors.BaseSelector) -> None:

@@ -1,5 +1,7 @@
 """Opens outgoing connections: decides when to dial each peer, and tries its addresses in turn.
 
+A node's ID is its `host:port`, and a *link* is a connection between two Raft nodes that has completed the handshake.
+
 Of two nodes, the one with the greater ID dials immediately. The other dials only after some time without a link, in
 case the first does not know it yet, as with a new node. Two nodes therefore rarely dial each other simultaneously.
 """
@@ -28,7 +30,7 @@ DIAL_DELAY_S = 2.0  # how long the node with the lesser ID waits before it dials
 class RedialTimer:
     """The time of the next attempt to dial one peer, in monotonic seconds."""
 
-    eager: bool
+    eager: bool  # whether this node has the greater ID, and so dials without delay
     next_at: float
 
     @classmethod
@@ -63,9 +65,10 @@ class Dialer:
         self._on_failure = failed
         self._timers: dict[str, RedialTimer] = {}
         self._untried: dict[str, list[SocketAddress]] = {}
-        self.open: dict[str, Connection] = {}
+        self.open: dict[str, Connection] = {}  # the attempt in progress for each peer
 
     def dial(self, peer: str, now: float) -> None:
+        """Dial `peer` from now on whenever there is no link to it. `begin_due` makes the attempts."""
         if peer != self._own and peer not in self._timers:
             self._timers[peer] = RedialTimer.of(self._own, peer, now)
 
@@ -73,6 +76,7 @@ class Dialer:
         return peer in self._timers
 
     def forget(self, peer: str) -> None:
+        """Stop dialing `peer`, and abort any attempt in progress."""
         self._timers.pop(peer, None)
         self.end(peer)
 
@@ -129,7 +133,7 @@ class Dialer:
         if self.open.get(connection.peer) is not connection:
             return
         del self.open[connection.peer]
-        if not was_connecting:
+        if not was_connecting:  # the address was reachable, so the others are not tried
             self._untried.pop(connection.peer, None)
         self._connect_next(connection.peer, reason, now)
 
@@ -138,6 +142,7 @@ class Dialer:
             self.end(peer)
 
     def _connect_next(self, peer: str, reason: str, now: float) -> None:
+        """Start connecting to the peer's next address. If none is left, report the last failure, `reason`."""
         while self._untried.get(peer):
             family, address = self._untried[peer].pop(0)
             try:

@@ -32,8 +32,8 @@ URI_PREFIX = "quorate:"  # a certificate names its node as URI `quorate:<node id
 class Reason(enum.Enum):
     """The reason why a connection failed or was refused. The value is sent to the peer."""
 
-    SILENT = "silent"
-    RUBBISH = "rubbish"
+    SILENT = "silent"  # the peer did not complete the handshake in time
+    RUBBISH = "rubbish"  # the peer sent invalid bytes or an unexpected message
     TOO_LONG = "too-long"
     ANOTHER_CLUSTER = "another-cluster"
     ANOTHER_NODE = "another-node"
@@ -62,6 +62,8 @@ class Identity:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hello:
+    """The dialing node's first message. In this message and in `Welcome`, `own` describes the sender."""
+
     own: Identity
     to: str  # the node that the sender intends to reach
 
@@ -161,6 +163,7 @@ def choose_protocol(one: Identity, other: Identity) -> int | None:
 
 
 def _certificate_refusal(node: str, certified: Collection[str] | None) -> Refusal | None:
+    """Return a refusal if TLS is in use and the peer's certificate does not name `node`, otherwise `None`."""
     if certified is None or URI_PREFIX + node in certified:
         return None
     named = ", ".join(uri.removeprefix(URI_PREFIX) for uri in certified if uri.startswith(URI_PREFIX))

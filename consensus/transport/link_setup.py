@@ -1,6 +1,8 @@
 """Turns connections into links: accepts them, runs the handshake and enforces its deadline.
 
-A *link* is a connection between two Raft nodes that has completed the handshake in `handshake.py`.
+A *link* is a connection between two Raft nodes that has completed the handshake in `handshake.py`: after optional
+TLS, the dialing node sends a hello, the other answers with a welcome or a refusal, and the first confirms. If both dial
+simultaneously, the node with the greater ID (its `host:port`) refuses the other's hello as *crossed*.
 
 Unidentified connections are cheap, because their number, frame size and duration (2 s) are limited. Where possible, a
 refused peer is sent the reason, so that both nodes log the same message. The logging is rate-limited.
@@ -45,12 +47,16 @@ ACCEPT_PAUSE_S = 0.5  # after a failed accept, because the pending connection wo
 ACCEPTS_MAX = 16  # per round, so that a flood of connections cannot block `receive`
 UNIDENTIFIED_MAX = 64  # incoming connections without a link; beyond this, the busiest host's oldest is closed
 LINKS_MAX = 64  # beyond this, only peers that this node dials get a link; a typical group has 3 to 7 nodes
-TLS_PREFIX = b"\x16\x03"
+TLS_PREFIX = b"\x16\x03"  # the first bytes of a TLS handshake
 _log = logging.getLogger(__name__)
 
 
 class LinkSetup:
-    """Manages connections until they are linked. No method blocks, and `links`, the current links, is only read."""
+    """Manages connections until they are linked. No method blocks.
+
+    `links` is the caller's mapping of the current links, which this class only reads. `own` describes this node in
+    handshakes, and `identity` has its TLS contexts, or is `None` without TLS.
+    """
 
     def __init__(
         self,
@@ -73,7 +79,7 @@ class LinkSetup:
         self._log_limit = LogLimiter()
         self._now = 0.0
         self._accept_at: float | None = None  # set while accepting is paused
-        self._welcomed: dict[str, Connection] = {}
+        self._welcomed: dict[str, Connection] = {}  # by peer: incoming connections that await the confirmation
         self._unidentified: dict[Connection, None] = {}  # incoming connections without a link, oldest first
         selector.register(listener.sock, selectors.EVENT_READ)
 
@@ -166,6 +172,7 @@ class LinkSetup:
         return False
 
     def _read(self, connection: Connection) -> None:
+        """Read from the socket, and handle handshake messages until the connection is linked or ends."""
         data = connection.stream.read(self._buffer)
         if data is None:
             self._end(connection, f"{connection.who} closed the connection during the handshake")
@@ -215,6 +222,7 @@ class LinkSetup:
                 raise FrameError(f"unexpected {type(message).__name__.lower()} message during the handshake")
 
     def _answer_incoming(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
+        """Decide on a hello. If it is welcomed, drop any other handshake with the same peer."""
         reply = answer_hello(hello, self._own, _certified(connection))
         if isinstance(reply, Refusal):
             return reply
@@ -260,6 +268,7 @@ class LinkSetup:
         connection.deadline = self._now + LINGER_S
 
     def _was_refused(self, connection: Connection, refusal: Refusal) -> None:
+        """End an outgoing connection that the peer has refused."""
         if refusal.reason is not Reason.CROSSED:
             self.log_problem(connection.peer, refusal.reason, f"{connection.peer} refuses this node: {refusal.detail}")
         self._end(connection, "")
@@ -324,6 +333,7 @@ class LinkSetup:
 
 
 def _certified(connection: Connection) -> frozenset[str] | None:
+    """Return the URIs in the peer's certificate, or `None` without TLS."""
     cipher = connection.stream.cipher
     return None if cipher is None else cipher.certified()
 

@@ -117,7 +117,8 @@ class SocketLinks:
         self._selector = selectors.DefaultSelector()
         self._selector.register(self._wakeup_reader, selectors.EVENT_READ)
         self._writer = FrameWriter()
-        self._encoded: tuple[dict[str, Any], bytes] = ({}, b"")  # the same message often goes to every peer
+        # The last message sent and its frame, because the same message often goes to every peer.
+        self._encoded: tuple[dict[str, Any], bytes] = ({}, b"")
         self._buffer = memoryview(bytearray(READ_BYTES))
         self._links: dict[str, Connection] = {}
         self._events: list[LinkEvent] = []
@@ -140,7 +141,7 @@ class SocketLinks:
             self._encoded = (message, self._writer.encode(message))
         frame = self._encoded[1]
         try:
-            taken = link.stream.write(frame)
+            taken = link.stream.write(frame)  # false if the send buffer is too full
         except OSError as error:
             self._drop_link(link, f"{error.strerror or error}")
             return False
@@ -229,6 +230,7 @@ class SocketLinks:
         self.wake()
 
     def _serve(self, connection: Connection, mask: int) -> None:
+        """Handle a ready socket: send and receive on a link, or advance the handshake of any other connection."""
         if connection.state is ConnectionState.LINKED:
             try:
                 if mask & selectors.EVENT_WRITE and connection.stream.unsent_bytes:
@@ -271,6 +273,7 @@ class SocketLinks:
         self._read_frames(connection)
 
     def _drop_link(self, link: Connection, why: str) -> None:
+        """Close a link, report it as `Disconnected` and schedule a redial. `why` is logged unless it is empty."""
         peer = link.peer
         if self._links.get(peer) is not link:
             return
@@ -282,6 +285,7 @@ class SocketLinks:
             self._setup.log_problem(peer, Reason.LOST, f"lost the connection to {peer}: {why}")
 
     def _run_timers(self, now: float) -> None:
+        """Close idle links, run the timers of the handshakes and dials, and check for renewed certificates."""
         was_paused = now - self._timers_ran_at > PAUSE_S and not self._was_paused
         self._was_paused = was_paused  # skip the idle check only once, since pending data is read before the next one
         self._timers_ran_at, self._timers_due_at = now, now + TIMERS_EVERY_S

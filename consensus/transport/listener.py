@@ -79,5 +79,6 @@ def _own_address(host: str, port: int) -> tuple[int, int, Any]:
 
 
 def prepare(sock: socket.socket) -> None:
+    """Set the options that every peer socket needs, whether it was accepted or dialed."""
     sock.setblocking(False)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # acknowledgments must not wait for more data

@@ -23,6 +23,7 @@ class LogLimiter:
         self._lines_at: deque[float] = deque()
 
     def should_log(self, who: str, reason: str, now: float) -> bool:
+        """Count a problem with the peer or host `who`, and return whether to log it."""
         self.problem_count += 1
         logged_at = self._logged_at.get((who, reason))
         if logged_at is not None and now - logged_at < REPEAT_AFTER_S:

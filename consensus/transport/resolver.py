@@ -44,8 +44,10 @@ class Resolver:
         if numeric.addresses:
             return numeric
         cached = self._cache.get(peer)
-        if cached is not None and self._clock() - cached[0] < CACHED_S:
-            return cached[1]
+        if cached is not None:
+            resolved_at, resolved = cached
+            if self._clock() - resolved_at < CACHED_S:
+                return resolved
         if peer not in self._pending and len(self._pending) < NAMES_MAX:
             self._pending.add(peer)
             if self._thread is None:

@@ -24,7 +24,7 @@ _log = logging.getLogger(__name__)
 class TlsIdentity:
     """This node's current TLS contexts. The constructor raises `CertificateError` if the files are unusable.
 
-    Only the thread that owns the links may use it, except that any thread may read `ends`.
+    Only the Raft thread may use it, except that any thread may read `ends`, the certificate's expiry time.
     """
 
     def __init__(self, files: TlsFiles, node: str, now: float) -> None:
@@ -44,6 +44,7 @@ class TlsIdentity:
         return self._contexts.client
 
     def check_files(self, now: float) -> None:
+        """Reload changed files and warn about a near expiry. This acts at most once per `CHECK_EVERY_S`."""
         if now < self._check_at:
             return
         self._check_at = now + CHECK_EVERY_S

@@ -1,5 +1,8 @@
 """Write a report exactly once, and run a print command at most once, using file checks.
 
+If a node dies during a run, Quorate calls the *check* before it runs the task again. A file check looks for the task's
+file, in whose name `{key}` stands for the task's ID.
+
 Set $SHOP_FOLDER to a directory that all nodes share.
 """
 
@@ -24,5 +27,5 @@ def write_report(rows: list[list[str]], context: Context) -> None:
 @handler(guarantee="exactly-once", check=printed)
 def print_label(command: list[str], context: Context) -> None:
     """Print a label. A printer cannot be queried, so after a crash an operator must verify whether it printed."""
-    with printed.once(context):
+    with printed.once(context):  # creates a marker file first, and renames it to the task's file afterward
         subprocess.run(command, check=True, timeout=30)

@@ -1,5 +1,8 @@
 """Charge a customer exactly once through a payment API that supports idempotency keys.
 
+If a node dies during a run, Quorate calls the *check* before it runs the task again. This check asks the API whether it
+has a charge with the task's idempotency key, which `charged.headers` adds to the handler's request.
+
 Set $PAYMENTS_URL and $PAYMENTS_TOKEN.
 """
 

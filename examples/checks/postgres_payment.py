@@ -1,5 +1,8 @@
 """Record a payment in PostgreSQL exactly once, from a synchronous and from an async handler.
 
+Each handler inserts its task's ID in the same transaction as the payment. If a node dies during a run, Quorate calls
+the *check*, which uses that row to tell whether the payment was committed, before it runs the task again.
+
 Install psycopg and set $SHOP_DSN. The timeouts keep a check from hanging on an unresponsive database, and keep a second
 attempt from waiting forever for the open transaction of a paused first attempt.
 """

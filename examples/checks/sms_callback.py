@@ -1,5 +1,8 @@
 """Send an SMS exactly once, with a custom check that searches the provider's list of messages.
 
+If a node dies during a run, Quorate calls the *check* to learn whether the SMS was sent, before it runs the task again.
+`context.key` is the task's ID, which is the same in every attempt.
+
 Set $SMS_URL. The provider has no idempotency keys and sends every request that it receives. The check can therefore
 only observe, and Quorate waits `settle_s` seconds before calling it.
 """
@@ -24,7 +27,7 @@ def was_sent(to: str, text: str, context: Context) -> bool | None:
         states = {message["state"] for message in json.load(answer)}
     if "sent" in states:
         return True
-    return None if states else False  # accepted, but not sent yet
+    return None if states else False  # a message in any other state may still be sent
 
 
 sent = checks.callback(was_sent, settle_s=60)  # or by name: checks.callback("examples.checks.sms_callback:was_sent")

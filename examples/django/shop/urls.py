@@ -20,6 +20,7 @@ outbox = Outbox(Client(settings.QUORATE_API))
 @transaction.atomic
 def create_order(request: HttpRequest) -> JsonResponse:
     order = Order.objects.create(item=request.POST["item"])
+    # The outbox stores the task in this transaction, so it is submitted only if the order is committed.
     order.task_key = outbox.submit(connection, "ship", order.id)
     order.save()
     return JsonResponse({"order": order.id, "task": order.task_key})

@@ -10,7 +10,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 
 /**
- * {@code java -jar java-worker.jar node1:7402 app.jar}: runs the handlers of a jar for a node.
+ * {@code java -jar java-worker.jar node1:7402 app.jar}: runs a jar's task handlers for a Quorate node, over gRPC.
  *
  * <p>Credentials come from the environment: QUORATE_WORKERS_TOKEN or QUORATE_WORKERS_TOKEN_FILE, and for TLS
  * QUORATE_WORKERS_CA, QUORATE_WORKERS_CERTIFICATE and QUORATE_WORKERS_KEY. QUORATE_WORKERS_SLOTS sets the concurrency.
@@ -23,11 +23,13 @@ public final class Main {
             System.err.println("usage: java -jar java-worker.jar NODE_HOST:PORT APP.JAR");
             System.exit(2);
         }
+        // Capture what each task prints and logs.
         Output.install();
         String slots = System.getenv("QUORATE_WORKERS_SLOTS");
         RemoteWorker worker = new RemoteWorker(
                 args[0], new Jar(args[1]), slots == null ? 8 : Integer.parseInt(slots), token(), credentials());
         Runtime.getRuntime().addShutdownHook(new Thread(() -> worker.stop(10_000)));
+        // Blocks until the worker is stopped (null) or the node refuses it (the reason).
         String refusal = worker.run();
         if (refusal != null) {
             System.err.println(refusal);

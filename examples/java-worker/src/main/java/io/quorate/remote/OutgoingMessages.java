@@ -16,7 +16,12 @@ import java.util.Map;
 /**
  * Buffers the worker's outgoing messages. Every method requires the worker's lock.
  *
- * <p>A broken stream may lose messages. So outcomes have serial numbers, and are kept until the node acknowledges them.
+ * <p>The worker runs tasks for a Quorate node over a gRPC stream, which starts with the worker's hello and the node's
+ * welcome. A session continues across reconnects. A task is identified by its number, and its outcome is a
+ * {@code TaskEnd}.
+ *
+ * <p>A broken stream may lose messages. Each message of outcomes therefore has a serial number, and is kept until the
+ * node acknowledges it.
  */
 final class OutgoingMessages {
     private static final int OUTCOMES_MAX = 200;
@@ -71,15 +76,18 @@ final class OutgoingMessages {
         unacknowledged.forEach(message -> toResend.add(FromWorker.newBuilder().setEnded(message).build()));
     }
 
+    /** Queues a task's outcome, and drops its unsent progress report. */
     void ended(TaskEnd.Builder end) {
         progress.remove(end.getNumber());
         outcomes.add(end.build());
     }
 
+    /** Queues a progress report, which replaces any unsent one for the same task. */
     void progress(TaskProgress report) {
         progress.put(report.getNumber(), report);
     }
 
+    /** Discards the messages of outcomes up to and including this serial number. */
     void acknowledge(long serial) {
         while (!unacknowledged.isEmpty() && unacknowledged.peek().getSerial() <= serial) {
             unacknowledged.remove();
