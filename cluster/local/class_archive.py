@@ -45,5 +45,6 @@ def creating_archive(java: Path, jars: Path) -> Iterator[list[str]]:
 
 
 def _archive(java: Path, jars: Path) -> Path:
+    """Return the archive's path, which differs for each Java installation and changes when Java is updated."""
     program = java.resolve()
     return jars.parent / f"{jars.name}-{crc32(f'{program} {program.stat().st_mtime_ns}'.encode()):08x}.jsa"

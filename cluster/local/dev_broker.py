@@ -237,6 +237,7 @@ class DevBroker:
         return "".join(f",{name}://{_HOST}:{port}" for name, port in self._ports.items())
 
     def _joining_properties(self, first: DevBroker) -> dict[str, str]:
+        """Return the settings of a broker that has no controller and uses that of `first`."""
         return {
             "process.roles": "broker",
             "node.id": str(self.port),
@@ -254,6 +255,7 @@ class DevBroker:
         return next(line.partition("=")[2] for line in text.splitlines() if line.startswith("cluster.id="))
 
     def _format(self, java: Path, classpath: str, settings: Path) -> None:
+        """Format the storage with a new cluster ID, or with the ID of the cluster that this broker joins."""
         new_cluster_id = base64.urlsafe_b64encode(b"\x00" + uuid.uuid4().bytes[1:]).rstrip(b"=").decode()
         format_options = ["-t", new_cluster_id if self._first is None else self._first._cluster_id()]
         if self._first is None and not self._has_fixed_quorum:
@@ -272,6 +274,7 @@ class DevBroker:
                 raise BrokerError(f"Kafka could not format {self._dir} ({reason}): remove the directory.")
 
     def _launch(self, java: Path, classpath: str, settings: Path) -> None:
+        """Start the JVM, and record its process and ports in `broker.json`."""
         logger = "-Dorg.slf4j.simpleLogger."
         command = [str(java), f"-Xmx{self._heap_mb}m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
         command += archive_options(java, kafka_jars(self._version))
@@ -293,6 +296,7 @@ class DevBroker:
         os.replace(temporary, self._dir / "broker.json")
 
     def _wait_until_serving(self, deadline: float, log_start: int, timeout_s: float) -> None:
+        """Wait until the log, read from byte `log_start`, reports the start and the port accepts connections."""
         while time.monotonic() < deadline:
             if self.pid is None:
                 reason = _last_line(self._log_since(log_start))
@@ -312,6 +316,7 @@ class DevBroker:
             return log.read(1 << 20)
 
     def _signal_and_wait(self, signum: signal.Signals, timeout_s: float) -> None:
+        """Signal the broker, and forget its process if it exits within `timeout_s`."""
         process, child = self._process, self._child
         try:
             if process is not None and _is_alive(process):
@@ -319,7 +324,7 @@ class DevBroker:
             if child is not None:
                 child.wait(timeout_s)
             elif process is not None and await_exits([process], timeout_s):
-                return
+                return  # it is still running
         except (psutil.NoSuchProcess, subprocess.TimeoutExpired):
             return
         self._process = self._child = None

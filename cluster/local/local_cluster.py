@@ -335,12 +335,14 @@ class LocalCluster:
         self._children.clear()
 
     def _load_or_plan(self) -> dict[str, Any]:
+        """Return the contents of `cluster.json`. For a new cluster, choose the ports and write the file first."""
         if (self.directory / "cluster.json").exists():
             saved_state = read_state(self.directory)
             if not saved_state["own_broker"]:
                 saved_state["kafka_config"] = self._requested["kafka_config"] or saved_state["kafka_config"]
             return self._with_handlers(saved_state)
         count = int(self._requested["nodes"])
+        # A peer port and an API port for each node, followed by the web ports of all nodes.
         ports = free_ports(3 * count)
         state: dict[str, Any] = {
             "format": 1,
@@ -406,6 +408,7 @@ class LocalCluster:
         self._save(state)
 
     def _start(self, state: dict[str, Any], node: NodeState) -> None:
+        """Start a node's process, and record its PID in `node`. The caller saves `state`."""
         folder = Path(node["data_dir"])
         folder.mkdir(parents=True, exist_ok=True)
         # Our own broker has no authentication, so QUORATE_KAFKA_* settings for another broker would lock the nodes out.

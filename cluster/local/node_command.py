@@ -12,7 +12,7 @@ HOST = "127.0.0.1"  # all nodes bind this host, whatever address they advertise
 
 def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str = "") -> list[str]:
     """Return the command that starts `node`. `state` is the contents of `cluster.json`."""
-    voters = state["nodes"][: state["voters"] or None]
+    voters = state["nodes"][: state["voters"] or None]  # 0 means that all nodes vote
     options = {
         "--listen": node["peer"],
         "--bind": HOST,

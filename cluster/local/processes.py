@@ -1,4 +1,4 @@
-"""Signals and waits for processes that need not be children of this one (shell around psutil)."""
+"""Signals and waits for processes that need not be children of this one, using psutil."""
 
 from __future__ import annotations
 

@@ -51,6 +51,7 @@ class SourceWatch:
             began_s = time.monotonic()
             before, last = last, self._scan()
             scan_s = time.monotonic() - began_s
+            # Two equal scans in a row show that the files have stopped changing.
             if last == before and last != self._reported:
                 changed = sorted({path for path, _ in last.items() ^ self._reported.items()})
                 self._reported = last

@@ -1,4 +1,4 @@
-"""Pins the busy threads of a busy node to one CPU core (shell around `choose_core`).
+"""Pins the busy threads of a busy node to one CPU core, which `choose_core` selects.
 
 Only one thread runs Python at a time, so a second core gains little. It is also expensive: a record passes through five
 threads, and each change of core must fetch it from another core's cache. docs/decisions/0024 has the measurements.
@@ -30,6 +30,7 @@ def choose_core(pinned_core: int | None, process_load: float, core_loads: Mappin
     """
     if len(core_loads) < 2 or process_load < (PIN_ABOVE if pinned_core is None else UNPIN_BELOW):
         return None
+    # The load that other processes put on each core.
     others = {core: share - process_load if core == pinned_core else share for core, share in core_loads.items()}
     quietest = min(others, key=lambda core: others[core])
     return pinned_core if pinned_core in others and others[pinned_core] - others[quietest] < MOVE_MARGIN else quietest
@@ -57,6 +58,7 @@ class CoreAffinity:
                 self._sample_and_pin(elapsed_s)
 
     def _sample_and_pin(self, elapsed_s: float) -> None:
+        """Measure the CPU use since the last sample, choose a core, and pin the threads that were busy."""
         allowed = os.sched_getaffinity(os.getpid())
         cores_s = [sum(core) - core.idle - core.iowait for core in psutil.cpu_times(percpu=True)]
         used_s = list(map(sub, cores_s, self._cores_s))
@@ -74,7 +76,7 @@ class CoreAffinity:
             self._pinned_threads, self._threads_s = set(), {}
             return
         threads_s = {each.id: each.user_time + each.system_time for each in self._process.threads()}
-        threads_s.pop(os.getpid(), None)
+        threads_s.pop(os.getpid(), None)  # the main thread's ID is the process ID
         busy = {
             thread
             for thread, time_s in threads_s.items()

@@ -1,4 +1,9 @@
-"""The thread that applies changed limits, broadcasts this node's status and counts the backlog."""
+"""The thread that applies changed limits, broadcasts this node's status and counts the backlog.
+
+The status (`NodeNews`) tells the other nodes about this node's handlers, load and running tasks. The backlog is the
+cluster's unfinished work, which is counted from the statuses of all nodes. `KeyService` is this node's access to the
+ledger, the state that Raft replicates. It also carries the statuses.
+"""
 
 from __future__ import annotations
 
@@ -67,6 +72,7 @@ class Housekeeping:
 
     def _status(self) -> NodeNews:
         statistics = self._executor.statistics()
+        # A drained node starts no tasks, so it advertises no worker slots.
         is_drained = self._settings.listen in drained_nodes(self._limits.state())
         lanes = {lane.value: LaneLoad(slots=one.slots, mean_s=one.mean_s) for lane, one in statistics.lanes.items()}
         handlers = dict(self._executor.handlers)

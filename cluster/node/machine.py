@@ -38,9 +38,12 @@ def inspect_machine(
 
     `nodes` is the number of voters in the cluster, and `sources` describes the handler sources that cannot be used.
     Unless the node `is_running`, this also checks whether the topics belong to another cluster.
+
+    `certificate_ends` is when the node's TLS certificate expires, if it has one.
     """
     disk, groups = shutil.disk_usage(_existing(settings.data_dir)), ControlGroups()
     machine, process = psutil.virtual_memory(), psutil.Process()
+    # Of the machine's memory and the cgroup limits, report the one that is closest to being full.
     limits = [(machine.total - machine.available, machine.total), *groups.memory()]
     used_bytes, limit_bytes = max(limits, key=lambda one: one[0] / max(1, one[1]))
     files_max = process.rlimit(psutil.RLIMIT_NOFILE)[0]

@@ -2,6 +2,10 @@
 
 It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. Its *tables* hold the limits,
+schedules, partition owners and so on. The executor manages the worker processes. A *claim* in the ledger is the right
+to run a task, and a *mark* records the task as executed.
 """
 
 from __future__ import annotations
@@ -86,6 +90,7 @@ class Node(NodeApi):
         version, partitions = VersionTable(), PartitionsTable()
         inbox, reports = FlowInbox(), TaskReports()
 
+        # The executor's callbacks. `done` receives the tasks that returned None without output, and `ended` the rest.
         def ended(outcomes: list[Outcome]) -> None:
             reports.ended(outcomes)
             inbox.put(outcomes)
@@ -219,6 +224,7 @@ class Node(NodeApi):
         core.handlers.stop()
         if parts is not None and parts.is_started:
             core.labels.stop()
+            # Stopping the executor blocks while tasks finish, so the partitions are handed over from another thread.
             handover_timer = threading.Timer(LEAVE_AFTER_S, parts.hand_over)
             handover_timer.start()
             core.executor.stop(grace_s)

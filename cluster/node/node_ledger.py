@@ -1,4 +1,8 @@
-"""Ledger calls for a node's threads, which report a missing quorum as a result instead of an exception."""
+"""Ledger calls for a node's threads, which report a missing quorum as a result instead of an exception.
+
+The ledger is the state that Raft replicates to every node. It issues the keys that identify tasks, and records each
+task's outcome.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,8 @@ from quorate.consensus import ConsensusError, KeyService
 
 
 class NodeLedger:
+    """Wraps `KeyService`, this node's access to the ledger."""
+
     def __init__(self, keys: KeyService) -> None:
         self._keys = keys
 

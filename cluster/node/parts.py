@@ -1,6 +1,11 @@
 """Constructs, starts and stops the parts of a node that need Kafka.
 
 Read `Parts.__init__` from top to bottom to see which part depends on which.
+
+The main parts are these. `keys` is the ledger, the state that Raft replicates, where a *claim* is the right to run a
+task and a *mark* records it as executed. The scanner reads the task topic, and the delayer reads the topics of delayed
+tasks. The keeper tells both which partitions this node owns. The flow thread decides which tasks start, and the
+executor runs them in worker processes.
 """
 
 from __future__ import annotations
@@ -317,6 +322,7 @@ class Parts:
         self._tenants = TenantLeases(flow, keys, failed=failed)
 
     def start(self) -> None:
+        """Start the parts that do not touch the topics. The others follow once their ownership is confirmed."""
         self.is_started = True
         self._drain.apply()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._keeper)
@@ -330,6 +336,7 @@ class Parts:
             part.start()
 
     def _start_reading(self, lost_below: int) -> None:
+        """Start consuming tasks. Task keys under `lost_below` were issued by an earlier ledger that was lost."""
         self._flow.lose_ledger(lost_below)
         for part in (self._scanner, self._delayer, self._keeper):
             part.start()
@@ -354,6 +361,7 @@ class Parts:
         self._keeper.leave(LEAVE_S)
 
     def stop(self, marks_within_s: float) -> None:
+        """Wait for the marks of finished tasks, hand over the partitions, and stop the remaining parts."""
         self._flow.drain(marks_within_s)
         self.hand_over()
         for part in (self._delayer, self._flow, self._scanner, self._topics, self._results):

@@ -30,6 +30,7 @@ def start_problems(settings: NodeSettings, *more_steps: Callable[[NodeSettings],
 
 
 def _failure_of(step: Callable[[], object]) -> list[str]:
+    """Run a step, and return its error message in a list, or an empty list if it succeeds."""
     try:
         step()
     except START_ERRORS as error:
@@ -38,6 +39,7 @@ def _failure_of(step: Callable[[], object]) -> list[str]:
 
 
 def _check_peers(settings: NodeSettings) -> None:
+    """Raise `SettingsError` if nodes would communicate beyond loopback without TLS or `--insecure`."""
     if settings.tls_dir is None and not settings.insecure:
         for address in (settings.listen, *settings.peers, settings.bound(settings.listen)):
             if not is_loopback(address):
@@ -47,6 +49,7 @@ def _check_peers(settings: NodeSettings) -> None:
 
 
 def _handler_problems(settings: NodeSettings) -> Iterator[str]:
+    """Load the handlers in a temporary executor with one worker, and yield each error."""
     try:
         executor = Executor(
             settings.handlers,

@@ -3,7 +3,12 @@
 A record is unfinished if it is at or above the committed offset, and no checkpoint shows it as finished.
 
 A task can move between topics, or be copied to the end of its partition. Its new record is stored before the committed
-offset passes the old one. All offsets are therefore read before any end, so each unfinished task lies between the two.
+offset passes the old one. All committed offsets are therefore read before any end offset, so each unfinished task lies
+between the two.
+
+A *span* is a range of offsets in one partition. A *checkpoint* is a record in which a partition's owner lists the
+offsets that are still unfinished; the metadata of the committed offset points to it. *Legacy topics* are the task
+topics of versions 0.1 and 0.2, and *delay tiers* are the topics in which delayed tasks wait.
 """
 
 from __future__ import annotations
@@ -31,8 +36,9 @@ Record = tuple[bytes | None, bytes | None]  # key and value
 class OpenRecords:
     """The unfinished records of those `topics` that exist. Use it in a `with` block, on one thread.
 
-    `group` holds their offsets. `other_groups` maps further groups to their topics. A topic in `legacy` falls back to
-    the group with its own name. All methods raise `Unavailable` when Kafka does not answer within `timeout_s`.
+    `group` is the consumer group that holds their offsets. `other_groups` maps further groups to their topics. If
+    `group` has no offset for a topic in `legacy`, the group that is named like that topic is asked. All methods raise
+    `Unavailable` when Kafka does not answer within `timeout_s`.
 
     Attributes:
         spans: The uncommitted span of every partition, even if it is empty.
@@ -74,6 +80,7 @@ class OpenRecords:
 
     @property
     def total(self) -> int:
+        """The number of offsets in all spans, which is an upper bound for the unfinished records."""
         return sum(span.stop - span.first for span in self.spans.values())
 
     def read(self) -> Iterator[Sequence[Record]]:
@@ -107,6 +114,7 @@ class OpenRecords:
             values = [one.value() or b"" for _, messages, _ in batches for one in messages if holds_checkpoint(one)]
             with suppress(RecordError):
                 checkpoint = find_checkpoint(pointer, values, span.first)
+                # Everything below the checkpoint's position is finished, except for the offsets that it lists.
                 finished.add_range(span.first, checkpoint.position)
                 for queue in checkpoint.queues:
                     finished -= queue.offsets
@@ -115,6 +123,7 @@ class OpenRecords:
     def _find_spans(
         self, topics: Sequence[str], other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
     ) -> dict[PartitionId, Span]:
+        """Return each partition's span from its committed offset to its end, and keep the commits' metadata."""
         consumer, timeout_s = self._consumer, self._timeout_s
         partitions = partitions_in(
             consumer, [*topics, *(one for some in other_groups.values() for one in some)], timeout_s
@@ -123,6 +132,7 @@ class OpenRecords:
         commits = committed_offsets(
             consumer, [TopicPartition(*partition) for partition in partitions if partition[0] in topics], timeout_s
         )
+        # A legacy partition that has records but no offset in the main group is looked up in its topic's own group.
         unknown = [(one.topic, one.partition) for one in commits if one.offset < 0 and one.topic in legacy]
         used = [
             partition
@@ -141,10 +151,8 @@ class OpenRecords:
         committed = {(one.topic, one.partition): one.offset for one in commits if one.offset >= 0}
         self._metadata = {(one.topic, one.partition): one.metadata or "" for one in commits}
         ends = offsets_at(consumer, partitions, OFFSET_END, timeout_s)
-        return {
-            partition: Span(min(max(begins[partition], committed.get(partition, 0)), ends[partition]), ends[partition])
-            for partition in partitions
-        }
+        firsts = {partition: max(begins[partition], committed.get(partition, 0)) for partition in partitions}
+        return {partition: Span(min(first, ends[partition]), ends[partition]) for partition, first in firsts.items()}
 
 
 def open_spans(kafka: KafkaAccess | str, prefix: str, timeout_s: float) -> dict[PartitionId, Span]:

@@ -1,4 +1,8 @@
-"""Reads given offset ranges of partitions once, without joining a consumer group."""
+"""Reads given offset ranges of partitions once, without joining a consumer group.
+
+A `Span` is the range of offsets `[first, stop)`. A task's Kafka key is its integer ID, in 8 bytes. Partitions of tasks
+also contain *checkpoints*, which are records that list the unfinished offsets and are not tasks.
+"""
 
 from __future__ import annotations
 
@@ -104,6 +108,7 @@ def _record_keys(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: flo
 def _whole_topics(
     kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float
 ) -> Iterator[tuple[Consumer, dict[PartitionId, Span]]]:
+    """Yield a consumer, and the span of all stored records of each partition of the `topics` that exist."""
     consumer = span_consumer(kafka)
     try:
         found = consumer.list_topics(timeout=timeout_s).topics

@@ -61,9 +61,10 @@ class TopicSlice:
         position = parse_place(cursor)
         if position is None:
             return self.total
-        before = sum(end - low for partition, (low, end) in self.ends.items() if partition < position[0])
-        low, end = self.ends.get(position[0], (0, 0))
-        return before + min(max(position[1] - low, 0), end - low)
+        at_partition, at_offset = position
+        before = sum(end - low for partition, (low, end) in self.ends.items() if partition < at_partition)
+        low, end = self.ends.get(at_partition, (0, 0))
+        return before + min(max(at_offset - low, 0), end - low)
 
     def records(self, cursor: str, starts: Mapping[int, int] | None = None) -> Iterator[StoredRecord]:
         """Yield the records from `cursor` on, or from the beginning if it is empty.
@@ -87,6 +88,7 @@ class TopicSlice:
             piece = list(self._read(partition, Span(max(low, stop - count), stop)))
             yield from reversed(piece)
             stop = max(low, stop - count)
+            # The next chunk has four times as many records, unless their mean size would make it too large.
             size_bytes = sum(len(record.value) for record in piece) // max(1, len(piece))
             count = max(1, min(4 * count, PIECE_BYTES_MAX // max(1, size_bytes)))
 

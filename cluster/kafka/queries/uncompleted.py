@@ -1,4 +1,7 @@
-"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored."""
+"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored.
+
+The ledger is the state that Raft replicates. It records which tasks were executed, by their integer keys.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +34,7 @@ def uncompleted_tasks(
 
 def _handler(topic: str, value: bytes) -> str:
     try:
-        return decode_logged(topic, value)[0].handler
+        queue, _ = decode_logged(topic, value)
+        return queue.handler
     except RecordError:
         return UNREADABLE

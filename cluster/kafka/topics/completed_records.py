@@ -20,6 +20,7 @@ class CompletedRecords:
 
     def __init__(self, kept_s: float = KEPT_S) -> None:
         self._kept_s, self._every_s = kept_s, min(SAMPLE_EVERY_S, kept_s / 2)
+        # The committed offsets at earlier times, oldest first, and the offsets that `committed` has already returned.
         self._samples: deque[tuple[float, Mapping[PartitionRef, int]]] = deque()
         self._deleted: dict[PartitionRef, int] = {}
 
@@ -28,6 +29,7 @@ class CompletedRecords:
         if self._samples and now - self._samples[-1][0] < self._every_s:
             return {}
         self._samples.append((now, offsets))
+        # Find the newest sample that is at least `kept_s` old.
         old: Mapping[PartitionRef, int] = {}
         while self._samples[0][0] <= now - self._kept_s:
             old = self._samples.popleft()[1]

@@ -1,7 +1,10 @@
-"""Shows other clusters that nodes are running on a prefix.
+"""Shows other clusters that nodes are running on a topic prefix, so that they do not take over its topics.
 
-Each node regularly commits an offset of the owner topic to the group of the same name, so nothing grows. The commit's
-metadata lists the running nodes as `ID:BEAT` entries. A node changes its own entry, drops entries that have been silent
+The *owner topic* records which cluster uses the prefix. A node's *entry* is `ID:BEAT`, where `BEAT` is a random
+value that changes with every heartbeat.
+
+Each node regularly commits an offset of the owner topic to the group of the same name, but writes no record. Commit
+metadata lists the entries of the running nodes. A node changes its own entry, drops entries that have been silent
 for `SILENCE_S`, and removes its entry when it stops. No clocks are compared. Concurrent commits can undo each other's
 change, which the next heartbeat repairs; an undone removal only makes a takeover wait for the silence.
 """
@@ -67,6 +70,7 @@ class Heartbeat:
                     failures = 0
                 except KafkaException as error:
                     failures += 1
+                    # Warn once, when this node has been silent for long enough to count as dead.
                     if failures == SILENCE_S // BEAT_EVERY_S:
                         _log.warning("heartbeat_not_stored group=%s why=%s", self._group, error.args[0].str())
                 self._thread.stopping.wait(BEAT_EVERY_S)
@@ -74,6 +78,7 @@ class Heartbeat:
                 self._commit(client, [])
 
     def _commit(self, client: Consumer, own: list[str]) -> None:
+        """Commit `own`, which is this node's entry or nothing, with the other nodes' entries that changed recently."""
         offset, entries = _read(client, [self.topic], ASK_S)
         now = time.monotonic()
         self._first_seen = {one: self._first_seen.get(one, now) for one in entries if not one.startswith(self._id)}
@@ -97,6 +102,7 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
             entries = _read(client, topics, within_s)[1]
             started_at = changed_at = read_at = time.monotonic()
             while entries and read_at - changed_at < SILENCE_S:
+                # A change proves that a node was running. It has `within_s` to stop or fall silent.
                 if changed_at > started_at and read_at - started_at >= within_s:
                     return True
                 time.sleep(POLL_S)

@@ -1,4 +1,8 @@
-"""Creates and configures a cluster's topics, and deletes records, with Kafka's admin client."""
+"""Creates and configures a cluster's topics, and deletes records, with Kafka's admin client.
+
+In names, "copies" means replicas. Voters are the nodes that vote in Raft; their number determines how many partitions
+the task topic needs.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +27,14 @@ from quorate.cluster.values.log.topics import partitions_of
 
 COPIES_MAX = 3
 BROKERS_WITHIN_S = 15.0
-LEADERS_EVERY_S = 60.0
+LEADERS_EVERY_S = 60.0  # how often the partition leaders are looked up
 LEADERS_S = 0.5  # the metadata timeout; a skipped deletion is made up for later
 LEADERS_MAX_S = 4.0  # that timeout doubles up to this
-DELETED_S = 8.0
+DELETED_S = 8.0  # the timeout of a deletion
 DELETER_KEPT_S = DELETED_S + 2.0  # requests are asynchronous, so the client must outlive them
-AGAIN_S = 0.1
+AGAIN_S = 0.1  # between two polls of the metadata
 TRANSIENT = (*STALE_METADATA, KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
-SEGMENTS = 8
+SEGMENTS = 8  # per topic with a size limit
 SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka's minimum
 
 _log = logging.getLogger(__name__)
@@ -58,7 +62,7 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
             if error is not None and error.code() in BY_POLICY:
                 reasons.setdefault(topic, []).append(error.str())
                 if settings := left[topic].config:
-                    settings.popitem()
+                    settings.popitem()  # the last setting is the least important
                     continue
                 raise SettingsError(
                     f"Kafka rejects topic {topic} even without settings ({'; '.join(dict.fromkeys(reasons[topic]))}): "
@@ -242,7 +246,7 @@ class RecordDeleter:
     def __init__(self, kafka: KafkaAccess | str) -> None:
         self._kafka = KafkaAccess.of(kafka)
         self._admin: AdminClient | None = None
-        self._used_s = 0.0
+        self._used_at = 0.0
         self._with_leader: set[tuple[str, int]] = set()
         self._refresh_at, self._metadata_timeout_s = 0.0, LEADERS_S
         self._requests: list[tuple[str, Future[Any]]] = []  # each ends within DELETED_S
@@ -258,10 +262,11 @@ class RecordDeleter:
     def close_if_idle(self) -> None:
         """Drop the Kafka client once its requests are over. The next deletion creates another."""
         self._check_answers()
-        if self._admin is not None and time.monotonic() >= self._used_s + DELETER_KEPT_S:
+        if self._admin is not None and time.monotonic() >= self._used_at + DELETER_KEPT_S:
             self._admin, self._with_leader = None, set()  # a new client knows no leaders
 
     def _check_answers(self) -> None:
+        """Forget the finished requests, and log those that Kafka rejected."""
         requests, self._requests = self._requests, []
         for topic, answer in requests:
             if not answer.done():
@@ -281,7 +286,7 @@ class RecordDeleter:
     def _client(self) -> AdminClient:
         if self._admin is None:
             self._admin = AdminClient(self._kafka.client({"log_level": 0}))
-        self._used_s = time.monotonic()
+        self._used_at = time.monotonic()
         return self._admin
 
     def knows_leaders(self, partitions: Collection[tuple[str, int]], timeout_s: float) -> bool:

@@ -1,4 +1,8 @@
-"""Reads the owner topic (`owner_record.py`), and looks for other signs that a cluster uses the topics."""
+"""Reads the owner topic (`owner_record.py`), and looks for other signs that a cluster uses the topics.
+
+The owner topic records which cluster owns the topics with a given prefix. A node consults it before it uses them, so
+that two clusters do not share topics by mistake.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import delay_group, keyed_topics, owner_topic
 
 ASK_S = 8.0
-EMPTY_EVERY_S = 0.5
+EMPTY_EVERY_S = 0.5  # how often to check whether the consumer groups are empty
 
 
 class TopicOwner:
@@ -55,6 +59,7 @@ class TopicOwner:
         return has_had_records(self._kafka, topics, timeout_s=ASK_S)
 
     def _has_group_members(self, admin: AdminClient) -> bool:
+        """Return whether a consumer group that versions 0.1 and 0.2 join has any member."""
         try:
             existing = admin.list_topics(timeout=ASK_S).topics
             groups = [delay_group(self._prefix), *(topic for topic in legacy_topics(self._prefix) if topic in existing)]

@@ -1,4 +1,4 @@
-"""Adds partitions to the task topic when a cluster gets more voters, so that each voter can own some.
+"""Adds partitions to the task topic when a cluster gets more Raft voters, so that each voter can own some.
 
 Kafka cannot remove partitions. Their number changes which partition a key goes to, but no guarantee depends on that.
 """

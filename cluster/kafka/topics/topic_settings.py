@@ -102,6 +102,7 @@ def apply_settings(
         for topic, failure in unread.items()
         for step in in_steps(wanted[topic])
     ]
+    # A step is a group of settings that Kafka accepts or rejects together. Each request has one step per topic.
     for steps in zip_longest(*(in_steps(differing(wanted[topic], present[topic])) for topic in present)):
         changes = {topic: step for topic, step in zip(present, steps, strict=True) if step}
         for topic, failure in _alter(admin, changes, dry_run, timeout_s):
@@ -113,6 +114,7 @@ def apply_settings(
 def _alter(
     admin: AdminClient, changes: Mapping[str, Settings], dry_run: bool, timeout_s: float
 ) -> Iterator[tuple[str, Failure]]:
+    """Send the changes in one request, and yield each topic that was not changed with its failure."""
     resources = [
         ConfigResource(
             ResourceType.TOPIC,

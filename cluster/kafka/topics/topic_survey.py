@@ -25,6 +25,8 @@ class TopicState:
 
     Attributes:
         to_have: The minimum number of partitions.
+        copies: The replication factor.
+        to_set: The required settings that the topic lacks.
         unknown: Why the topic's settings could not be read, or "".
     """
 
@@ -50,6 +52,8 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
     """Return the state of each topic of a cluster with `nodes` voters. Legacy topics are listed only if they exist.
 
     Raises `SettingsError` when Kafka refuses access, and `Unavailable` when it does not answer.
+
+    Voters are the nodes that vote in Raft. Legacy topics are the task topics of versions 0.1 and 0.2.
     """
     admin, metadata = connect(kafka, timeout_s)
     legacy = [
@@ -95,6 +99,7 @@ def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str
     for one in states:
         if one.is_missing:
             lines.append(_how_to_create(kafka, one))
+        # The command that creates a topic already includes its required settings.
         steps = [step for step in in_steps(one.to_set) if is_optional(step) or not one.is_missing]
         lines += [how_to_set(kafka, one.topic, step) for step in steps]
         if one.lacks_partitions:

@@ -4,6 +4,9 @@ The client library sends one request per partition, and a broker handles the req
 submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so
 consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner;
 idle nodes borrow from it. The other topics keep the groups that earlier versions expect.
+
+A key is the integer that identifies a task. A partition's owner is the node that reads it, and idle nodes borrow tasks
+from owners.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ def keys_together(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
     if topic.endswith(".tasks"):
         return TASKS_TOGETHER
+    # Earlier versions have a topic per lane (class of tasks), and spread the tasks of long lanes one by one.
     return 1 if any(lane in topic for lane in _LONG_LANES) else TOGETHER
 
 
@@ -32,4 +36,5 @@ def partition_of(key: bytes, group_size: int, partitions: int) -> int:
     if len(key) != KEY_BYTES:
         return -1
     spread = int.from_bytes(key, "big") // group_size * _GOLDEN & _BITS_64
+    # Scale the top 32 bits of the hash to the range of partitions.
     return (spread >> 32) * partitions >> 32

@@ -1,6 +1,9 @@
 """The Kafka producer of a node, which reports the outcome of each record to a callback.
 
 The module also has a consumer for whole topics, and the in-process broker that the demo uses.
+
+A *task key* is a task's integer ID in 8 bytes. `partitioner.py` derives the partition from it, which needs the topic's
+partition count.
 """
 
 from __future__ import annotations
@@ -89,13 +92,15 @@ class TaskProducer:
         self._is_on_demand = counts_from is not None
         self._partitions: dict[str, int] = {} if counts_from is None else counts_from._partitions  # the counts in use
         self._seen: dict[str, int] = {}  # the counts that Kafka reported last
+        # Sends that wait for their topic's partition count.
         self._held: list[_PendingSend] = []
         self._held_records, self._held_lock = 0, threading.Lock()
         self._timeout_s, self._metadata_timeout_s = timeout_s, TOPICS_WITHIN_S
         self._answered: set[_DeliveryReports] = set()  # sends with reports from the current poll; polling thread only
         self._stopping = threading.Event()
         self._running: tuple[Producer, threading.Thread] | None = None
-        self._senders, self._used_s, self._lock = 0, 0.0, threading.Lock()
+        # The number of threads inside `send`, and when the last one left it.
+        self._senders, self._used_at, self._lock = 0, 0.0, threading.Lock()
         if not self._is_on_demand:
             self._open()
 
@@ -124,7 +129,7 @@ class TaskProducer:
             self._send(producer, topic, records, on_answers, chosen)
         finally:
             with self._lock:
-                self._senders, self._used_s = self._senders - 1, time.monotonic()
+                self._senders, self._used_at = self._senders - 1, time.monotonic()
 
     def _send(
         self,
@@ -134,10 +139,13 @@ class TaskProducer:
         on_answers: Callable[[list[Answer]], None],
         chosen: int | None,
     ) -> None:
+        """Queue the records in one batch per partition, and report those that the client library refuses."""
         together, partitions = keys_together(topic), self._partitions.get(topic, 0)
         if not partitions and chosen is None and any(len(key) == KEY_BYTES for key, _ in records):
             return self._hold(_PendingSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
         reports = _DeliveryReports(on_answers, self._answered)
+        # By partition: the indexes of its records in `records`, and their messages. Partition -1 lets the library
+        # choose.
         batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
         for index, (key, value) in enumerate(records):
             partition = partition_of(key, together, partitions) if partitions else -1
@@ -171,7 +179,7 @@ class TaskProducer:
             indexes.setdefault(topic, []).append(index)
         open_count = len(records)
         lock, all_answered = threading.Lock(), threading.Lock()
-        all_answered.acquire()
+        all_answered.acquire()  # used as an event: the last answer releases it
 
         def answer(of_topic: list[int], answers: list[Answer]) -> None:
             nonlocal open_count
@@ -189,6 +197,7 @@ class TaskProducer:
             return list(reasons)
 
     def stop(self, timeout_s: float = 5.0) -> None:
+        """Stop polling and flush the queued records. Held records that still cannot be sent fail."""
         self._stopping.set()
         if (running := self._running) is not None:
             producer, thread = running
@@ -198,6 +207,7 @@ class TaskProducer:
             self._run_callbacks()
 
     def _open(self) -> Producer:
+        """Return the client, and create it and its polling thread if there is none."""
         if self._running is None:
             producer = Producer(self._config)
             thread = threading.Thread(target=self._poll, args=(producer,), name=f"{self._name}-producer", daemon=True)
@@ -219,7 +229,7 @@ class TaskProducer:
     def _close_if_idle(self, producer: Producer) -> bool:
         """Give up the client if every record has been answered and none was sent for a while."""
         with self._lock:
-            if self._senders or self._held or time.monotonic() < self._used_s + IDLE_S or len(producer):
+            if self._senders or self._held or time.monotonic() < self._used_at + IDLE_S or len(producer):
                 return False
             self._running = None
             return True

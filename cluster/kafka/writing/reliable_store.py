@@ -1,7 +1,7 @@
 """Writes records to Kafka, and retries forever until they are acknowledged.
 
 The caller passes a *context* with each batch, and gets it back with the indexes of the acknowledged records.
-Records that depend on a write stay uncompleted until then.
+The context is any object that tells the caller what to do next, such as completing the task that the write belongs to.
 """
 
 from __future__ import annotations
@@ -70,6 +70,7 @@ class ReliableStore(Generic[Context]):
         return found
 
     def send_again(self, now: float) -> None:
+        """Retry the failed writes whose pause is over."""
         if self._to_retry:
             due = [write for at, write in self._to_retry if at <= now]
             self._to_retry = [entry for entry in self._to_retry if entry[0] > now]

@@ -1,4 +1,10 @@
-"""The node's API methods for node status, cluster membership and upgrades."""
+"""The node's API methods for node status, cluster membership and upgrades.
+
+Each method delegates to a component of the node. The ledger is the state that Raft replicates to every node. Voters are
+the nodes that vote in Raft. A session is the period in which a node may hold claims, which are ledger entries that give
+it the right to run a task. A lane is a class of tasks with similar cost, such as `cpu-short`. A label is the lane that
+the cluster has learned for a handler.
+"""
 
 from __future__ import annotations
 

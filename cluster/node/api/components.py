@@ -1,4 +1,7 @@
-"""The components of a node that implement its API. `node/parts.py` constructs them."""
+"""The components of a node that implement its API. `node/parts.py` constructs them.
+
+In both classes, `keys` is this node's access to the ledger, the state that Raft replicates.
+"""
 
 from __future__ import annotations
 

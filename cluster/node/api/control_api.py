@@ -1,4 +1,9 @@
-"""The node's API methods for handlers, limits, pauses and unique values."""
+"""The node's API methods for handlers, limits, pauses and unique values.
+
+Each method delegates to a component of the node. A handler is a function that runs tasks, and a source is a place from
+which handlers are loaded, such as a set of modules or a plugin. The ledger is the state that Raft replicates to every
+node.
+"""
 
 from __future__ import annotations
 

@@ -76,14 +76,17 @@ class QueueApi:
         return self._components.queues.early.run_now(keys, who=who, timeout_s=timeout_s)
 
     def _waiting(self, query: Query, timeout_s: float) -> UnfinishedPage:
+        """Ask all nodes for the offsets of their unfinished tasks, and read those that are not running from Kafka."""
         parts = self._components.queues
         replies = parts.peers.ask(query, timeout_s / 4).values()
         running = {key for reply in replies for key in reply.running_keys}
         rows = parts.waiting.read(query, [part for reply in replies for part in reply.parts], running, timeout_s / 2)
         owned = {number for reply in replies for number in reply.owned}
+        # The list is complete only if the owners of all partitions have replied.
         return merged_page(query, rows, is_complete=0 < parts.partition_count() <= len(owned))
 
     def _running(self, query: Query, timeout_s: float) -> UnfinishedPage:
+        """Merge the running tasks that the nodes report. The page is complete if every live node has replied."""
         replies, collector = self._components.queues.peers.ask(query, timeout_s / 2), FirstTasks(query)
         for reply in replies.values():
             collector.add(reply.tasks, reply.stop)

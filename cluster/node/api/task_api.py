@@ -1,4 +1,8 @@
-"""The node's API methods for submitting, querying and cancelling tasks."""
+"""The node's API methods for submitting, querying and cancelling tasks.
+
+Each method delegates to a component of the node. A key is the integer that identifies a task. The ledger, which is the
+state that Raft replicates, issues the keys and records which tasks have finished.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Remembers the handlers of remote workers across a restart of the node.
 
 Their submits are then accepted before any worker has connected, so that an autoscaler can start the first worker.
+
+A remote worker is started separately and connects to the node. Its handlers are *absent* until it has connected.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
 """Loads, reloads and disables a node's handler sources.
 
+A *source* is a place from which handlers are loaded: Python modules, a plugin, a jar, a C library or an HTTP service.
+The executor, which manages the worker processes, does the loading.
+
 Disabled sources are recorded in the replicated limits, so they stay disabled on every node and across restarts. If a
 plugin changes while it is disabled, the new version is loaded when it is enabled again.
 """
@@ -70,7 +73,7 @@ class NodeHandlers:
         """Raise `SettingsError` if a handler that declares no guarantee cannot provide the cluster's default."""
         for each in self._executor.handlers.values():
             try:
-                each.promises(default=self._guarantee)
+                each.promises(default=self._guarantee)  # raises if the handler cannot provide the guarantee
             except HandlerError as error:
                 raise SettingsError(f"the cluster's guarantee is '{self._guarantee}', but {error}") from error
 
@@ -96,6 +99,7 @@ class NodeHandlers:
         )
 
     def start(self) -> None:
+        """Start watching the plugin directory, if there is one."""
         if self._plugins is not None:
             self._plugins.start()
 
@@ -104,6 +108,7 @@ class NodeHandlers:
             self._plugins.stop()
 
     def load(self, source: Source) -> None:
+        """Load a source, or keep it for later if it is disabled. A `trial` version can be rolled back."""
         with self._lock:
             if source.name in self._disabled_names:
                 self._disabled[source.name] = source
@@ -160,6 +165,7 @@ class NodeHandlers:
             return version
 
     def view(self) -> HandlersView:
+        """Describe the loaded and disabled sources, and the plugins that were refused."""
         loaded = [
             SourceView(
                 name=each.source.name,

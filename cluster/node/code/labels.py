@@ -3,6 +3,10 @@
 A label is the lane, such as `cpu-short`, that a node has learned for a handler by measuring its runs. The `labels`
 thread passes the cluster's labels to the executor when the table changes, and proposes the executor's new labels once
 a second. Without a quorum nothing is proposed, and tasks are routed by the labels already known.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. `table` is the part of it that holds
+the labels, and to *propose* is to ask Raft to apply a change. The executor manages the worker processes and measures
+the runs.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ class ClusterLabels:
         self._has_changed = threading.Event()
         self.table = LabelsTable(self._has_changed.set)
         self._node = node
-        self._lanes: Mapping[tuple[str, str], Lane] = {}  # replaced as a whole
+        self._lanes: Mapping[tuple[str, str], Lane] = {}  # by handler and kind; replaced as a whole
         self._routing: list[Label] = []
         self._applied_rows: Rows | None = None
         self._handlers: Mapping[str, Handler] = {}
@@ -72,6 +76,7 @@ class ClusterLabels:
                 propose_at = time.monotonic() + (PROPOSE_EVERY_S if self._propose() else RETRY_S)
 
     def _update_executor(self) -> None:
+        """If the table has changed the labels by which tasks are routed, log them and pass them to the executor."""
         rows = self.table.rows
         if rows is self._applied_rows:
             return

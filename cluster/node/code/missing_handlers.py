@@ -1,6 +1,7 @@
 """Reports the tasks that wait for a handler that no node has, and renames such handlers.
 
-A rename is stored in the replicated limits, so it applies on every node, and also to later submits with the old name.
+A rename is stored with the operators' limits, which Raft replicates. It therefore applies on every node, and also to
+later submits with the old name.
 """
 
 from __future__ import annotations
@@ -34,12 +35,14 @@ class MissingHandlers:
         self._local_handlers, self._rules, self._backlog = local_handlers, rules, backlog
 
     def is_known(self, handler: str) -> bool:
+        """Return whether this node or another one has the handler."""
         return handler in self._local_handlers or self._others.directory().has(handler)
 
     @property
     def counters(self) -> dict[str, int]:
         """`missing_handler` is the cluster-wide number of tasks that wait for a handler that no node has."""
-        return {"missing_handler": sum(self._waiting()[0].values())}
+        waiting, _ = self._waiting()
+        return {"missing_handler": sum(waiting.values())}
 
     def add_to_view(self, view: HandlersView) -> HandlersView:
         """Return `view` with the waiting tasks and the renames added."""

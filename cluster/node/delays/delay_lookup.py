@@ -3,6 +3,11 @@
 A lookup indexes the records that were not read before. The index is dropped a minute after the last lookup, so it costs
 nothing while idle. If there are too many records to read in time, the answer is marked as incomplete and the next
 lookup continues the scan.
+
+A delay tier is a Kafka topic in which every record waits equally long. A task's key is its integer ID. When an operator
+runs a delayed task early, its record is *replaced* with a copy. The ledger (`KeyService`, the state that Raft
+replicates) records this as a *binding* of a string that names the old record. Once the binding is confirmed, the old
+record is ignored.
 """
 
 from __future__ import annotations
@@ -74,10 +79,10 @@ class DelayLookup:
         self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None
         self._reader: Consumer | None = None  # open only while lookups arrive
-        self._index = KeyIndex()
+        self._index = KeyIndex()  # which offset ranges (spans) contain which keys
         self._cache: OrderedDict[int, Due] = OrderedDict()  # the newest last
         self._absent: dict[int, float] = {}  # key -> start of a scan that missed it, for callers that were waiting
-        self._pending: set[int] = set()
+        self._pending: set[int] = set()  # keys of callers that are waiting for the lock
         self._last_lookup_at = math.inf
 
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
@@ -89,6 +94,7 @@ class DelayLookup:
             return {}, False
         try:
             is_complete = True
+            # No scan is needed for a key that is cached, or that was missed by a scan that started after this call.
             if not all(self._is_cached(key) or self._absent.get(key, 0.0) >= now for key in keys):
                 wanted, self._pending = {*keys, *self._pending}, set()
                 is_complete = self._fill_cache(wanted, deadline)
@@ -103,7 +109,7 @@ class DelayLookup:
 
         def keep_latest(key: int, delayed: Delayed) -> bool:
             found[key] = max(found.get(key, delayed), delayed, key=_recency)
-            return False  # a replaced record stays valid if its replacement was never confirmed
+            return False  # keep searching, because a key can have several valid records
 
         if not keys or not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
             return found, not keys
@@ -123,6 +129,7 @@ class DelayLookup:
             self._read_lock.release()
 
     def _fill_cache(self, keys: set[int], deadline: float) -> bool:
+        """Scan for the keys that are not cached, trim the cache, and return whether the search was complete."""
         now = time.monotonic()
         wanted = {key for key in keys if not self._is_cached(key)}
         for key in wanted:
@@ -142,12 +149,16 @@ class DelayLookup:
         return due is not None and due.at_ms > time.time() * 1000 and not self._is_confirmed(due.replacement)
 
     def _scan(self, missing: set[int], on_record: Callable[[int, Delayed], bool], deadline: float) -> bool:
-        """Pass the records of `missing` keys to `on_record`, which returns whether that key needs no further search."""
+        """Pass the records of `missing` keys to `on_record`, which returns whether that key needs no further search.
+
+        Such keys are removed from `missing`. Returns whether the search was complete.
+        """
         self._last_lookup_at = time.monotonic()
         try:
             reader = self._reader = self._reader or self._new_reader(deadline)
             unread = self._unread(reader, deadline)
             indexed = self._index.spans(missing)
+            # First read the indexed spans that contain the keys, one per partition at a time, and then the new records.
             for number in range(max(map(len, indexed.values()), default=0)):
                 next_spans = {partition: spans[number] for partition, spans in indexed.items() if number < len(spans)}
                 if not self._read(reader, next_spans, missing, on_record, deadline):
@@ -224,6 +235,7 @@ def _left_s(deadline: float) -> float:
 
 
 def _recency(delayed: Delayed) -> tuple[int, int]:
+    """Return a sort key for the records of one task: the attempts that came before, then the due time."""
     try:
         return decode_envelope(delayed.value).after, delayed.due_ms
     except RecordError:

@@ -1,6 +1,10 @@
 """Lists delayed tasks by due time, reading the delay tiers on request.
 
 The shortest tiers are read first, so the earliest tasks are found even if there are too many records to read them all.
+
+A delay tier is a Kafka topic in which every record waits equally long. `KeyService` is this node's access to the
+ledger, the state that Raft replicates. It shows which tasks are already executed, and which records an operator has
+replaced in order to run them early.
 """
 
 from __future__ import annotations
@@ -74,6 +78,7 @@ class DelayedTasks:
         return collector.page(is_complete=scan.is_complete)
 
     def _scan(self, on_tasks: Callable[[Sequence[_DelayedTask]], None], timeout_s: float) -> _ScanResult:
+        """Pass the tasks that are not due to `on_tasks` in batches, until all are read or a limit is reached."""
         deadline, scanned = time.monotonic() + min(timeout_s, SCAN_S), 0
         with OpenRecords(self._kafka, self._topics, group=self._group, timeout_s=timeout_s) as tiers:
             for records in tiers.read():
@@ -84,6 +89,7 @@ class DelayedTasks:
             return _ScanResult(scanned, tiers.total, True)
 
     def _not_due(self, records: Sequence[Record]) -> list[_DelayedTask]:
+        """Decode the records, without those that are due, replaced, executed or unreadable."""
         now_ms, found = time.time() * 1000, list[_DelayedTask]()
         for raw_key, value in records:
             try:

@@ -7,6 +7,11 @@ wall clock. The clock is read on every iteration, so a clock step is noticed and
 
 While a partition is handed over, none of its tasks is released. Running tasks are claimed and their records move to the
 task topic, the offsets are committed, and the next owner reads the rest again.
+
+The flow thread is the one thread that owns a node's queues and its tasks in flight. Ownership comes as *grants*: a
+grant for number N covers partition N of every tier, and its epoch changes with the owner. A *claim* is an entry in the
+replicated ledger that gives one node the right to run a task, and a *mark* records there that the task was executed. A
+*place* (`RecordPlace`) identifies a batch of offered tasks.
 """
 
 from __future__ import annotations
@@ -116,19 +121,22 @@ class Delayer:
             room=self._capacity_for,
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
         )
+        # The decision logic, not to be confused with the flow thread, which is `sink`.
         self._flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))
-        self._runs, self._log_watch = DueRuns(), TruncationDetector()
+        self._runs = DueRuns()  # the tasks that were offered to the sink and have not come back
+        self._truncation = TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())
         self._moves: ReliableStore[Move] = ReliableStore(
             producer, lambda: None, lambda move, index: self._flow.is_wanted(move.records[index])
         )
         self._callbacks: deque[Callable[[], None]] = deque()  # filled by other threads, one per offered record at most
+        # By partition number. `assign` sets the new grants, and this thread then applies them.
         self._new_grants: Mapping[int, Grant] = {}
         self._grants: Mapping[int, Grant] = {}
         self._leaving: dict[int, float] = {}  # number -> until when its handover waits for the commit
-        self._released: set[tuple[int, int]] = set()
+        self._released: set[tuple[int, int]] = set()  # number and epoch of each finished handover
         self._partitions: dict[PartitionId, TierPartition] = {}
-        self._assignments = 0
+        self._assignment_count = 0
         self._flushing: tuple[list[tuple[TierPartition, int]], int] | None = None  # offsets, and the awaited flush
         self._to_delete: dict[PartitionId, int] = {}
         self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
@@ -141,6 +149,7 @@ class Delayer:
 
     @property
     def trouble(self) -> str:
+        """Why the tiers cannot be read, or ""."""
         return self._consumer.errors.trouble
 
     @property
@@ -148,9 +157,11 @@ class Delayer:
         return max(self._consumer.counts.values(), default=0)
 
     def assign(self, grants: Mapping[int, Grant]) -> None:
+        """Replace all grants. Any thread may call this."""
         self._new_grants = dict(grants)
 
     def has_released(self, number: int, epoch: int) -> bool:
+        """Return whether the handover of this grant is complete."""
         return (number, epoch) in self._released
 
     def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
@@ -167,6 +178,7 @@ class Delayer:
                 if self._consumer.refresh_counts() or self._new_grants != self._grants:
                     self._apply_grants(self._new_grants)
                 self._step()
+            # The node is stopping, so hand over all partitions.
             self._apply_grants({number: grant._replace(is_leaving=True) for number, grant in self._grants.items()})
             deadline = time.monotonic() + COMMIT_TIMEOUT_S
             while self._leaving and time.monotonic() < deadline:
@@ -175,6 +187,7 @@ class Delayer:
             self._consumer.close()
 
     def _apply_grants(self, grants: Mapping[int, Grant]) -> None:
+        """Drop the partitions that were lost, begin the requested handovers, and start reading new partitions."""
         for number, old in self._grants.items():
             if number not in grants or grants[number].epoch != old.epoch:
                 self._drop(number)
@@ -194,21 +207,24 @@ class Delayer:
             self._consumer.assign(gained)
 
     def _new_assignment(self, partition: PartitionId) -> TierPartition:
-        self._assignments += 1
-        assigned = self._partitions[partition] = TierPartition(*partition, self._assignments)
+        """Begin a new period of ownership, so that late answers about an earlier one can be told apart."""
+        self._assignment_count += 1
+        assigned = self._partitions[partition] = TierPartition(*partition, self._assignment_count)
         return assigned
 
     def _drop(self, number: int) -> None:
+        """Stop reading this partition number of every tier, and revoke the tasks that were offered from it."""
         self._leaving.pop(number, None)
         if partitions := [each for each in self._partitions if each[1] == number]:
             self._consumer.unassign(partitions)
         for each in partitions:
-            self._log_watch.forget(each)
+            self._truncation.forget(each)
             self._flow.revoked(self._partitions.pop(each))
         for place in self._runs.drop(number):
             self._sink.revoked(place)
 
     def _step(self) -> None:
+        """Wait for a record or the next due time, fire the due tasks, and then do the periodic work."""
         next_ms, now = self._flow.next_ms(), time.monotonic()
         wait_s = FAST_POLL_S if self._leaving or now < self._fast_poll_until else POLL_S
         if next_ms is not None:
@@ -244,12 +260,13 @@ class Delayer:
             self._to_delete = {}
 
     def _read_messages(self, messages: Sequence[Message]) -> None:
+        """Pass the records to `DelayFlow` by partition. A truncated partition starts a new assignment."""
         groups: dict[PartitionId, list[TierRecord]] = {}
         for message in messages:
             topic, number, offset = record_position(message)
             if (partition := (topic, number)) not in self._partitions:
                 continue
-            if self._log_watch.is_truncated(partition, offset, message.leader_epoch()):
+            if self._truncation.is_truncated(partition, offset, message.leader_epoch()):
                 log.warning("log_became_shorter topic=%s partition=%d offset=%d", topic, number, offset)
                 former = self._partitions[partition]
                 self._execute(self._flow.read(former, groups.pop(partition, []), self._now_ms()))
@@ -268,11 +285,13 @@ class Delayer:
                 case RunHere():
                     self._offer(instruction)
                 case Pause(tier_partition=assigned):
+                    # The first two fields are the topic and the partition number.
                     self._consumer.pause(assigned[:2])
                 case Resume(tier_partition=assigned, offset=offset):
                     self._consumer.resume(assigned[:2], offset)
 
     def _offer(self, run: RunHere) -> None:
+        """Offer due tasks to the sink, in one batch per partition."""
         now = time.monotonic()
         self._fast_poll_until = now + POLL_S
         by_partition: dict[TierPartition, list[MovingRecord]] = {}
@@ -281,11 +300,13 @@ class Delayer:
         for records in by_partition.values():
             place = self._runs.begin(run.queue, records, now)
             _, offsets, keys, values = zip(*records, strict=True)
+            # If a previous owner may have died while running these tasks, all of them are suspect and must be claimed.
             self._sink.offer_due(
                 RawRecords(place, keys, values, offsets, suspect_below=ABOVE_ALL_OFFSETS * run.is_taken_over)
             )
 
     def _requeue(self, place: RecordPlace, offsets: Sequence[int], must_claim: bool) -> None:
+        """Move offered tasks to the task topic. With `must_claim`, they will be claimed before they run."""
         records = self._runs.end(place, offsets)
         if must_claim:
             records = [moving._replace(value=to_be_claimed(moving.value)) for moving in records]
@@ -305,14 +326,16 @@ class Delayer:
                 self._requeue(place, [moving.offset], must_claim=True)
 
     def _commit(self) -> None:
+        """Commit the finished offsets, once the ledger has flushed the marks of their tasks to disk."""
         if self._flushing is None and (offsets := self._flow.to_commit()):
             self._flushing = offsets, self._flushes.ticket()
         if self._flushing is not None and self._flushes.is_over(self._flushing[1]):
-            for assigned, offset in self._flushing[0]:
+            flushed_offsets, _ = self._flushing
+            for assigned, offset in flushed_offsets:
                 if self._partitions.get(partition := assigned[:2]) == assigned:
                     self._flow.committed(assigned, offset)
                     self._to_delete[partition] = offset
-                    self._consumer.store(partition, offset, self._log_watch.epoch_before(partition, offset))
+                    self._consumer.store(partition, offset, self._truncation.epoch_before(partition, offset))
             self._flushing = None
         self._consumer.commit()
 
@@ -332,9 +355,11 @@ class Delayer:
         return int(self._wall_s() * 1000)
 
     def _queue(self, delayed: Delayed) -> QueueId:
+        """Return the queue that a task joins when it is due."""
         envelope = decode_envelope(delayed.value)
         return queue_of(envelope, delayed.queue, self._lane_for(envelope.handler, envelope.kind))
 
     def _capacity_for(self, queue: QueueId, wanted: int) -> int:
+        """Return how many of `wanted` tasks may be offered directly: only short ones that are to run when due."""
         is_short = queue.priority == DUE and queue.lane in SHORT_LANES
         return min(wanted, max(0, OFFERED_MAX - len(self._runs))) if is_short else 0

@@ -4,6 +4,9 @@ A record cannot be removed from a delay tier, so it is *replaced*: a copy that i
 the ledger that names the old record. The binding is confirmed once all replicas have the copy. From then on, every node
 ignores the old record, and its tier drops it. If a crash leaves the binding unconfirmed, both records stay valid, and
 two records with one key are one task.
+
+A delay tier is a Kafka topic in which every record waits equally long. `KeyService` is this node's access to the
+ledger, the state that Raft replicates. A *binding* there ties a string to a task's key, which is its integer ID.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ class EarlyRuns:
         self._topic, self._keys, self._delays, self._producer = delay_topic(prefix, None), keys, delays, producer
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
+        """Make the tasks due now, and return a result for each key. An empty error means success."""
         deadline = time.monotonic() + timeout_s
         unfinished = {key for key in keys if 0 < key < 2**63 and self._keys.outcome(key) is None}
         records, is_complete = self._delays.records(unfinished, timeout_s / 2)

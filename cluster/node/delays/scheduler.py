@@ -4,6 +4,10 @@ The `schedules` thread follows the schedules table. When a schedule is due, it r
 It then stores the unconfirmed firings in Kafka and confirms them. Any step may be interrupted, and this node or the
 next leader resumes it from the table. A deposed leader is harmless: the ledger refuses its decisions, and a firing that
 it stores again has the same key and is therefore the same task.
+
+A *firing* is one occurrence of a schedule, and creates one task. Its key is that task's integer ID. A firing is *open*
+until it is confirmed. `KeyService` is this node's access to the ledger, the state that Raft replicates. The schedules
+table is part of it, and the leader is the Raft leader.
 """
 
 from __future__ import annotations
@@ -92,6 +96,7 @@ class Scheduler:
         return POLL_S if next_ms is None else min(POLL_S, max(0.0, next_ms / 1000 - time.time()))
 
     def _step(self) -> None:
+        """On the leader, decide the due schedules and store the open firings. Other nodes do nothing."""
         if self._keys.leader() != self._node:
             self._agenda = None
             self._has_changed.clear()
@@ -109,6 +114,7 @@ class Scheduler:
         self._store(self._agenda)
 
     def _update_agenda(self, agenda: Agenda) -> None:
+        """If the table has changed, update the due times, and log the schedules that have become unreadable."""
         if not self._has_changed.is_set():
             return
         self._has_changed.clear()
@@ -118,6 +124,7 @@ class Scheduler:
             log.error("schedule_unreadable name=%s why=%s", name, agenda.unreadable[name])
 
     def _propose_firings(self, due: list[Entry], now_ms: int) -> None:
+        """Decide which times of the due schedules fire, give each firing a key, and propose them to the ledger."""
         decided: list[tuple[ScheduleState, Decision]] = []
         count = 0
         for state, times, _ in due:
@@ -139,6 +146,7 @@ class Scheduler:
             self._thread.stopping.wait(POLL_S)  # let the local table catch up
 
     def _is_accepted(self, name: str, decision: Decision, future: Future[Any]) -> bool:
+        """Wait for the ledger's answer to a proposal. Count the decision if it was accepted, and log a skip."""
         try:
             future.result(TIMEOUT_S)
         except (ConsensusError, TimeoutError) as error:
@@ -166,7 +174,8 @@ class Scheduler:
         names: dict[int, str] = {}
         for name in agenda.open:
             state = self._table.get(name)
-            if state is None or self._backoffs.get(name, (0.0, ""))[0] > now:
+            not_before, _ = self._backoffs.get(name, (0.0, ""))
+            if state is None or not_before > now:
                 continue
             for firing in islice(storable(state, self._is_executed), BATCH_MAX - len(records)):
                 prepared = self._prepare(state, firing)
@@ -192,14 +201,15 @@ class Scheduler:
         except (PayloadError, ScheduleError) as error:
             self._back_off(name, str(error), BACKOFF_MAX_S)
             return None
-        if isinstance(prepared, Submitted):
+        if isinstance(prepared, Submitted):  # the task was refused
             self._back_off(name, prepared.error or prepared.code, prepared.retry_after_s)
             return None
         return prepared
 
     def _back_off(self, name: str, why: str, for_s: float) -> None:
         """Keep a schedule's firings open, and try them again after `for_s`."""
-        if self._backoffs.get(name, (0.0, ""))[1] != why:
+        _, previous_why = self._backoffs.get(name, (0.0, ""))
+        if previous_why != why:
             log.warning("schedule_held name=%s why=%s", name, why)
         until = time.monotonic() + min(max(for_s, RETRY_S), BACKOFF_MAX_S)
         self._backoffs[name] = until, why

@@ -1,6 +1,9 @@
 """Adds, changes and lists schedules for applications and operators.
 
 Cron expressions, time zones and handlers are validated here, before a command is proposed to the ledger.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. A *firing* is one occurrence of a
+schedule. A *barrier* waits until the local replica has all earlier changes.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ class Schedules:
         self._keys, self._table, self._submits = keys, table, submits
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
+        """Create or replace a schedule. Return False if an identical one exists."""
         validated = checked(schedule)
         self._submits.check(validated.handler, call_of(validated), validated.priority, validated.guarantee)
         for warning in cron_warnings(validated.cron):
@@ -41,6 +45,7 @@ class Schedules:
             return bool(self._keys.command(command, timeout_s=timeout_s))
 
     def change(self, verb: str, name: str, *, key: int, who: str, timeout_s: float) -> None:
+        """Pause, resume, remove or run a schedule. `key` is the ID of the task that "run" creates."""
         command = change(verb, name, key, who or "unknown")
         deadline = time.monotonic() + timeout_s
         with ledger_errors(LIST_COMMAND):
@@ -58,6 +63,7 @@ class Schedules:
             return
 
     def page(self, names: Sequence[str], *, after: str, coming: int, timeout_s: float) -> SchedulesPage:
+        """List the schedules whose names sort after `after`, each with its next `coming` firing times."""
         with ledger_errors(LIST_COMMAND):
             self._keys.barrier(timeout_s=timeout_s)  # so that changes made through other nodes are visible
         return page_of(self._table.states(), names, after=after, coming=coming)

@@ -1,7 +1,11 @@
 """The Kafka consumer of the delay tiers. It reads assigned partitions and commits without joining its group.
 
 Kafka refuses such commits while the group has members, as it does until the last node of an earlier version has left.
-It also expires their offsets. So each offset is committed until Kafka confirms it, and again periodically.
+Kafka also expires the offsets of a group without members. So each offset is committed until Kafka confirms it, and
+again periodically.
+
+A delay tier is a Kafka topic in which every record waits equally long. `Delayer` is the thread that releases delayed
+tasks when they are due.
 """
 
 from __future__ import annotations
@@ -127,6 +131,7 @@ class TierConsumer:
             self._on_commit(error.args[0], [])
 
     def _renew(self) -> None:
+        """Have all offsets committed again, including those of idle partitions, so that Kafka does not expire them."""
         self._unconfirmed.update(self._offsets)
         if idle := [TopicPartition(*each) for each in self._assigned - self._offsets.keys()]:
             for part in self._consumer.committed(idle, timeout=KAFKA_TIMEOUT_S):
@@ -135,6 +140,7 @@ class TierConsumer:
                     self.store((part.topic, part.partition), part.offset, epoch)
 
     def _on_commit(self, error: KafkaError | None, parts: list[TopicPartition]) -> None:
+        """Note which offsets Kafka has confirmed, and set when the next commit may be sent."""
         for part in parts:
             stored = self._offsets.get((part.topic, part.partition))
             if error is None and part.error is None and stored is not None and stored.offset == part.offset:

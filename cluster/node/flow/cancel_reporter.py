@@ -3,6 +3,11 @@
 The flow thread owns the reporter. It takes a snapshot of the cancelled keys at the start of each turn, and calls `turn`
 after all of that turn's tasks have reached the executor. No task can therefore start after its cancellation was
 reported.
+
+The flow thread is the one thread that owns a node's queues and its tasks in flight. A *turn* is one pass through its
+loop, and the executor runs the tasks in worker processes. `KeyService` is this node's access to the ledger, the state
+that Raft replicates. Its table of cancellations numbers each change, and every node acknowledges these numbers under
+its current session, so that the caller knows when the task can no longer start anywhere.
 """
 
 from __future__ import annotations
@@ -71,6 +76,7 @@ class CancelReporter:
         return self._cancelled.is_open
 
     def ended(self, outcomes: Sequence[Outcome]) -> None:
+        """Note the runs that have ended. A task that the executor returned without running it does not count."""
         if self.is_open:
             for outcome in outcomes:
                 if outcome.status is not Status.RETURNED:
@@ -87,7 +93,8 @@ class CancelReporter:
         return [task for task in runs if not self.is_cancelled(task.key)], unwanted
 
     def turn(self, now: float) -> None:
-        if not self._state.number:
+        """Withdraw or interrupt the cancelled tasks, and send a report if there is anything new."""
+        if not self._state.number:  # nothing was ever cancelled
             return
         orders = self._cancelled.update(self._state, self._in_flight, now)
         with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
@@ -112,6 +119,7 @@ class CancelReporter:
         return found
 
     def _finish_report(self, now: float) -> None:
+        """Process the ledger's answer to the pending report, if it has arrived."""
         if self._pending is None or not self._pending.future.done():
             return
         (session, report, call), self._pending = self._pending, None
@@ -123,10 +131,12 @@ class CancelReporter:
             _log.debug("cancellations_not_reported why=%s", error)  # a missing quorum is reported elsewhere
 
     def _send_report(self, now: float) -> None:
+        """Acknowledge the cancellations that were applied here, and name the tasks that had already started."""
         session = self._keys.session
         if self._pending is not None or session is None or now < self._retry_at:
             return
-        if session != self._reported[0]:
+        reported_session, _ = self._reported
+        if session != reported_session:
             self._cancelled.renewed()
         report = self._cancelled.report()
         if report.started or (session, report.number) > self._reported:

@@ -3,6 +3,11 @@
 The flow thread owns this object, and calls `turn` after each batch of events. Ledger calls go through `LedgerCalls`,
 checks and runs go to the executor, and Kafka writes go through `ReliableStore`. Claimed runs are interrupted two
 seconds before the node's lease ends. The executor also knows when the lease ends, in case this process is suspended.
+
+The flow thread is the one thread that owns a node's queues and its tasks in flight. `KeyService` is this node's access
+to the ledger, the state that Raft replicates. A *claim* there gives this node the right to run a task while its *lease*
+lasts, and a *mark* records the task as executed. A *check* is a user's function that reports whether an earlier attempt
+took effect. The executor runs checks and handlers in worker processes.
 """
 
 from __future__ import annotations
@@ -67,7 +72,7 @@ ToStore = StoreResults | StoreRetry | StoreDead
 
 
 class ClaimedTasks:
-    """The shell around `TaskLife`, the state machine of claimed tasks.
+    """Performs the I/O for `TaskLife`, the state machine of claimed tasks.
 
     It appends the tasks to offer to the executor to `runs`, and completed or returned records to `settled`. `starting`
     counts, by handler and kind, the tasks that need a worker slot once their claim or check is answered.
@@ -91,7 +96,7 @@ class ClaimedTasks:
         self._ledger_calls = LedgerCalls(keys, wake)
         self.failures = FailureLog()
         self._checks: list[Task] = []
-        self._starting: dict[int, tuple[str, str]] = {}
+        self._starting: dict[int, tuple[str, str]] = {}  # the handler and kind of each key counted in `starting`
         self.session, self._has_lease, self._lease_sent = 0, True, (0, 0.0)
         self.life = life
         self.runs: list[Task] = []
@@ -109,6 +114,7 @@ class ClaimedTasks:
         with_results: list[Outcome] = []
         endings: list[RunEnd] = []
         for outcome in outcomes:
+            # A check is identified by `seq`, which is the key under which `TaskLife` knows the task.
             if outcome.checked is not None:
                 self.counters["checked"] += 1
                 self._release_slots([outcome.seq])
@@ -129,7 +135,7 @@ class ClaimedTasks:
             else:
                 with_results.append(outcome)
         run_s = {one.key: one.wall_s for one in outcomes if one.status is Status.DONE and one.checked is None}
-        for key in self._notes.chosen(list(run_s)):
+        for key in self._notes.chosen(list(run_s)):  # the history keeps only a sample of successful runs
             self._record_run(key, RunState.DONE, run_s=run_s[key])
         if without_results:
             self.handle(RunsSucceeded(keys=without_results), now)
@@ -142,14 +148,8 @@ class ClaimedTasks:
     def turn(self, now: float) -> None:
         """Process the answers of Kafka and the ledger, follow the lease, run the timers, and send new calls."""
         for request, positions in self.store.stored(now):
-            self.handle(
-                WriteAcked(
-                    keys=[request.keys[position] for position in positions]
-                    if isinstance(request, StoreResults)
-                    else [request.key]
-                ),
-                now,
-            )
+            keys = [request.keys[at] for at in positions] if isinstance(request, StoreResults) else [request.key]
+            self.handle(WriteAcked(keys=keys), now)
         self.store.send_again(now)
         for event in self._ledger_calls.events(now):
             self._count(event)
@@ -163,6 +163,7 @@ class ClaimedTasks:
         self._ledger_calls.send(now)
 
     def wait_s(self, now: float, longest_s: float) -> float:
+        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
         due = self.life.next_due()
         if due is not None:
             longest_s = min(longest_s, max(0.0, due - now))
@@ -173,6 +174,7 @@ class ClaimedTasks:
         return self._ledger_calls.repeats
 
     def _check_lease(self, now: float) -> None:
+        """Pass the lease to the executor, and notify `TaskLife` of a new session or a lost or regained lease."""
         session, until = self._keys.lease()
         if (session, until) != self._lease_sent:
             self._lease_sent = session, until
@@ -188,6 +190,7 @@ class ClaimedTasks:
             self.handle(LeaseChanged(is_held=is_held), now)
 
     def _ending(self, outcome: Outcome, record: Record) -> RunEnd:
+        """Describe an unsuccessful run for `TaskLife`."""
         key, ending = outcome.key, ENDINGS[outcome.status]
         if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
             ending = Ending.FAILED  # only some of the workers have the handler
@@ -199,8 +202,8 @@ class ClaimedTasks:
         """Record a run in the history. A run without a claim counts as the first attempt."""
         record = self.life.record(key)
         if record is not None:
-            attempt = self.life.holds(key)[0] or 1
-            self._notes.note(key, record.value, state, attempt=attempt, run_s=run_s, error=error)
+            attempt, _ = self.life.holds(key)
+            self._notes.note(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
 
     def _send_checks(self) -> None:
         try:
@@ -212,13 +215,15 @@ class ClaimedTasks:
         self._checks = []
 
     def _count(self, event: Event) -> None:
+        """Update the counters, the reserved slots and the history for an answer of the ledger."""
         counters = self.counters
         match event:
             case ClaimAnswered():
                 self._release_slots(event.keys)
+                # Many keys share one answer object, so the answers are counted by identity.
                 answers = distinct(event.answers)
-                for number, count in Counter(map(id, event.answers)).items():
-                    kind = answers[number].kind
+                for answer_id, count in Counter(map(id, event.answers)).items():
+                    kind = answers[answer_id].kind
                     counters["claimed"] += count * (kind in TAKEN)
                     counters["recovered"] += count * (kind is ClaimKind.RECOVER)
             case MarkAnswered():
@@ -234,11 +239,13 @@ class ClaimedTasks:
                 pass
 
     def _reserve_slots(self, tasks: Iterable[Task]) -> None:
+        """Count these tasks in `starting`."""
         queues = {task.seq: (task.handler, task.kind) for task in tasks}
         self._starting |= queues
         self.starting.update(queues.values())
 
     def _release_slots(self, keys: Iterable[int]) -> None:
+        """Stop counting these keys in `starting`. Keys that were not counted are ignored."""
         self.starting -= Counter(filter(None, map(self._starting.pop, keys, repeat(None))))
 
     def _execute(self, instruction: Instruction) -> None:
@@ -269,6 +276,7 @@ class ClaimedTasks:
                 assert_never(instruction)
 
     def _store(self, instruction: StoreRetry | StoreDead) -> None:
+        """Log a failure, add it to the history, and write the task's retry or dead-letter record to Kafka."""
         record = self.life.record(instruction.key)
         assert record is not None, "a copy of a task that is not here"
         envelope, now_ms = decode_envelope(record.value), math.ceil(time.time() * 1000)

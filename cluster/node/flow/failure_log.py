@@ -19,21 +19,23 @@ class FailureLog:
     """Logs the first line of each error. One thread records failures, and any thread may copy the counters."""
 
     def __init__(self) -> None:
-        self._second_ends_s, self._logged, self._suppressed = 0.0, 0, 0
+        self._second_ends_at, self._logged, self._suppressed = 0.0, 0, 0
         self.retried: Counter[str] = Counter()
         self.dead: Counter[str] = Counter()
 
     def retrying(self, handler: str, key: int, attempt: int, after_s: float, error: str) -> None:
+        """Record a failed run that will be retried after `after_s`."""
         self.retried[handler] += 1
         self._write(logging.WARNING, "run_failed", handler, key, attempt, f"retrying in {after_s:.1f} s: {error}")
 
     def died(self, handler: str, key: int, attempt: int, reason: str) -> None:
+        """Record a task that has failed permanently."""
         self.dead[handler] += 1
         self._write(logging.ERROR, "task_died", handler, key, attempt, reason)
 
     def turn(self, now: float, *, is_stopping: bool) -> None:
         """Report the suppressed lines once per second, or immediately if there may be no later turn."""
-        is_new_second = now >= self._second_ends_s
+        is_new_second = now >= self._second_ends_at
         if self._suppressed and (is_new_second or is_stopping):
             _log.warning(
                 "more_runs_failed count=%d: these failures were not logged individually; see `quorate tasks` and `quorate dead list`",
@@ -41,7 +43,7 @@ class FailureLog:
             )
             self._suppressed = 0
         if is_new_second:
-            self._second_ends_s, self._logged = now + 1.0, 0
+            self._second_ends_at, self._logged = now + 1.0, 0
 
     def _write(self, level: int, event: str, handler: str, key: int, attempt: int, why: str) -> None:
         if self._logged >= LINES_PER_SECOND_MAX:

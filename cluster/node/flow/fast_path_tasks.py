@@ -2,6 +2,10 @@
 
 The fast path runs the first attempt of an at-least-once task, which needs no claim. The flow thread owns this object.
 It handles up to a hundred thousand tasks per second, so it works in batches wherever it can.
+
+The flow thread is the one thread that owns a node's queues and its tasks in flight. `KeyService` is this node's access
+to the ledger, the state that Raft replicates. A *claim* there is the exclusive right to run a task, and a *mark*
+records the task as executed. A mark is *overtaken* if another node has taken over the task in the meantime.
 """
 
 from __future__ import annotations
@@ -67,6 +71,7 @@ class FastPathTasks:
         return self._ledger_calls.repeats
 
     def wait_s(self, now: float, longest_s: float) -> float:
+        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
         return self._ledger_calls.wait_s(now, longest_s)
 
     def handle(self, event: Event) -> None:
@@ -74,8 +79,9 @@ class FastPathTasks:
             self._execute(instruction)
 
     def _stored(self, request: ToStore, positions: Sequence[int]) -> None:
+        """Continue after Kafka has acknowledged the records at `positions` of a write."""
         match request:
-            case StoreDead(key=None, complete=complete):
+            case StoreDead(key=None, complete=complete):  # the record is not a task, so there is nothing to mark
                 if complete is not None:
                     self._settled.append(complete)
             case StoreResults(keys=keys):
@@ -84,7 +90,7 @@ class FastPathTasks:
                 self.handle(Stored(keys=[key]))
 
     def turn(self, now: float, *, is_awaited: bool) -> None:
-        """Process what was stored and marked, and send new marks."""
+        """Process what was stored and marked, and send new marks. Unless `is_awaited`, they are sent less often."""
         self._ledger_calls.is_awaited = is_awaited
         for request, positions in self.store.stored(now):
             self._stored(request, positions)

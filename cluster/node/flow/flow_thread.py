@@ -3,6 +3,15 @@
 It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from
 the scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor. Each
 pass through its loop is called a *turn*.
+
+`TaskQueues` decides which queued tasks start next. It keeps an *index* of the unfinished records in this node's
+partitions, and *lends* tasks to nodes with free workers. `TasksInFlight` takes over the tasks that start here. A record
+is *settled* when it is completed, or given back to its queue. A *place* (`RecordPlace`) names the queue and the origin
+of records.
+
+The scanner reads the task topic, the delay tiers are the topics in which delayed tasks wait, and the executor runs
+tasks in worker processes. `context.keys` is the ledger, the state that Raft replicates, where a *claim* is the right to
+run a task and a *mark* records it as executed. It also carries the messages between nodes.
 """
 
 from __future__ import annotations
@@ -96,19 +105,16 @@ class FlowThread:
         self._queues = TaskQueues(context.keys, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
-        self.retried, self.died, self.envelope, self.keys_in_flight = (
-            tasks.retried,
-            tasks.died,
-            tasks.envelope,
-            tasks.keys,
-        )
+        # Methods of `TasksInFlight` for other threads.
+        self.retried, self.died = tasks.retried, tasks.died
+        self.envelope, self.keys_in_flight = tasks.envelope, tasks.keys
         self.is_running, self.place, self.lose_ledger = tasks.is_task_running, tasks.place, tasks.life.lose_ledger
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self.tenants_changed = threading.Event()
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
-        self._publish_s = self._awaited_until_s = 0.0
+        self._publish_at = self._awaited_until_at = 0.0  # monotonic times
         self._thread = WatchedThread("flow", self._run, failed)
 
     def start(self, delayer: DueSource, connection: Connection) -> None:
@@ -128,10 +134,11 @@ class FlowThread:
     @property
     def has_waiters(self) -> bool:
         """Whether a caller has recently waited on this node for a task to finish."""
-        return time.monotonic() < self._awaited_until_s
+        return time.monotonic() < self._awaited_until_at
 
     def note_waiter(self) -> None:
-        self._awaited_until_s = time.monotonic() + WAITERS_EXPECTED_S
+        """Note that a caller is waiting for a task, so that marks are sent without delay for a while."""
+        self._awaited_until_at = time.monotonic() + WAITERS_EXPECTED_S
 
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks from a delay tier if there is capacity. Each is later completed or given back."""
@@ -179,6 +186,7 @@ class FlowThread:
                 self._turn(items, time.monotonic(), time.time_ns() // 1_000_000)
 
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
+        """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""
         tasks, queues = self._tasks, self._queues
         self._is_connected = not self._connection.is_cut_off
         tasks.follow_cancellations(now)
@@ -191,13 +199,14 @@ class FlowThread:
         if self._may_start() and queues.has_candidates():
             free_bytes = HELD_BYTES_MAX - tasks.held_bytes
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
-        has_waiters = now < self._awaited_until_s or self._context.others.directory().has_waiters
+        has_waiters = now < self._awaited_until_at or self._context.others.directory().has_waiters
         tasks.turn(now, is_awaited=has_waiters or queues.is_handing_over)
         self._report_settled(now)
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         self._publish(now)
 
     def _may_start(self) -> bool:
+        """Return whether tasks may start: the node is connected, and not stopping, drained or isolating a task."""
         is_active = self._tasks.is_running and self._is_connected and not self.is_drained
         return is_active and not self._tasks.life.is_isolating
 
@@ -207,7 +216,7 @@ class FlowThread:
             case DoneKeys(keys=keys, run_s=run_s):
                 self._charge_tenants(run_s.items())
                 tasks.router.done(keys, run_s, now)
-            case list():
+            case list():  # outcomes from the executor
                 self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
                 tasks.router.ended(item, now)
             case Signal():
@@ -215,9 +224,9 @@ class FlowThread:
                     tasks.stopping(now)
             case PeerMessage(peer=peer, data=data):
                 self._execute(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
-            case RawRecords():
+            case RawRecords():  # from `offer_due`
                 self._execute(queues.offer_due(item, tasks.capacity() if self._may_start() else None), now)
-            case RecordPlace():
+            case RecordPlace():  # from `revoked`
                 tasks.revoke(item.origin, now)
             case _:
                 self._execute(queues.handle_log_event(item, now, wall_ms, is_connected=self._is_connected), now)
@@ -229,9 +238,10 @@ class FlowThread:
         capacity = self._context.executor.capacity()
         for key, run_s in run_times:
             if (place := self._tasks.place(key)) is not None:
-                self._queues.ran(place.queue, run_s - capacity.mean_s(*place.queue[:2]))
+                self._queues.ran(place.queue, run_s - capacity.mean_s(place.queue.handler, place.queue.kind))
 
     def _report_settled(self, now: float) -> None:
+        """Tell the queues which records were completed or given back."""
         settled = self._tasks.settled
         for each in settled:
             report = self._queues.complete if isinstance(each, Complete) else self._queues.give_back
@@ -282,14 +292,16 @@ class FlowThread:
         if self._queues.tenants.has_news:
             self._queues.tenants.has_news = False
             self.tenants_changed.set()
-        if now >= self._publish_s:
-            self._publish_s, state = now + TICK_S, self._tasks.state
+        if now >= self._publish_at:
+            self._publish_at, state = now + TICK_S, self._tasks.state
             waiting = self._tasks.waiting()
             if self._may_start():
                 waiting += self._queues.waiting()
             paused, handlers = state.rules.paused, self._context.executor.handlers
             self.waiting = {
-                queue: count for queue, count in waiting.items() if queue[0] in handlers and queue[0] not in paused
+                (handler, kind): count
+                for (handler, kind), count in waiting.items()
+                if handler in handlers and handler not in paused
             }
             self._context.executor.expect(self.waiting)
             self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX

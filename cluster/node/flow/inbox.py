@@ -1,4 +1,9 @@
-"""The flow thread's only input queue. Any thread may add to it, and adding never waits."""
+"""The flow thread's only input queue. Any thread may add to it, and adding never waits.
+
+The flow thread is the one thread that owns a node's queues and its tasks in flight. The log scanner reads the task
+topic and puts `Scanned` batches here, which the flow thread adds to its in-memory *index* of unfinished tasks. The
+executor, which runs the tasks, reports their outcomes here.
+"""
 
 from __future__ import annotations
 
@@ -57,10 +62,11 @@ class FlowInbox:
         return self._scans_put - self._scans_taken < SCANS_MAX and not self.is_index_full
 
     def ran(self, run_times: list[tuple[int, float]]) -> None:
-        """The executor calls this just before `done`, on the same thread."""
+        """Keep run times by task key. The executor calls this just before `done`, on the same thread."""
         self._run_s = dict(run_times)
 
     def done(self, keys: list[int]) -> None:
+        """Report the tasks that returned None, with the run times from `ran`."""
         run_s, self._run_s = self._run_s, {}
         self._items.put(DoneKeys(keys, run_s))
 

@@ -1,4 +1,9 @@
-"""Implements the `NodeState` protocol, through which the dispatcher queries the node's components."""
+"""Implements the `NodeState` protocol, through which the dispatcher queries the node's components.
+
+The dispatcher chooses which queued task starts next, on the *flow thread*. A queue is the tasks with the same handler,
+kind, priority and tenant. A task in flight is in one of two state machines: `FastPath` for first runs of at-least-once
+tasks, or `TaskLife` for all others. `KeyService` is this node's access to the ledger, the state that Raft replicates.
+"""
 
 from __future__ import annotations
 
@@ -52,9 +57,11 @@ class LiveNodeState:
 
     @property
     def rules(self) -> OperatorRules:
+        """The operators' pauses, purges and renames."""
         return self._context.limits.rules()
 
     def keys_from(self, origin: Origin) -> list[int]:
+        """Return the keys in flight that came from one partition assignment or one loan from another node."""
         claimed = self._life.records(self._life.keys())
         return [*self._fast_path.keys_from(origin), *(one.task.key for one in claimed if one.place.origin == origin)]
 
@@ -65,10 +72,17 @@ class LiveNodeState:
         rules = self.rules
         if queue.handler in rules.paused:
             return True
-        return bool(rules.paused_lanes) and self._context.labels.lane_for(*queue[:2]).value in rules.paused_lanes
+        return (
+            bool(rules.paused_lanes)
+            and self._context.labels.lane_for(queue.handler, queue.kind).value in rules.paused_lanes
+        )
 
     def can_run(self, queue: QueueId) -> bool:
-        """A call that does not fit this node's version of the handler is left to a node whose version it fits."""
+        """Return whether this node should run the queue's tasks.
+
+        Arguments that do not fit this node's version of the handler are left to a node whose version they fit. If they
+        fit no version, the tasks run here.
+        """
         declared = self._handlers.get(queue.handler)
         if declared is None or queue.call is None or misfit(declared.parameters, *queue.call) is None:
             return declared is not None
@@ -76,6 +90,7 @@ class LiveNodeState:
         return all(misfit(parameters, *queue.call) is not None for parameters in versions)
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
+        """Return the rename that applies to the queue's handler and the lane of the new handler, or None."""
         rules = self.rules
         if queue.handler not in rules.renames or queue.handler in rules.paused:
             return None
@@ -84,4 +99,5 @@ class LiveNodeState:
         return None if rename is None else (rename, self._context.labels.lane_for(rename.new, queue.kind).value)
 
     def cancellations(self) -> int:
+        """Return a number that increases whenever the table of cancellations changes."""
         return self._context.cancels.state.number

@@ -1,8 +1,10 @@
 """Buffers finished runs for the history until another thread stores them.
 
-Most entries come from the flow thread. All failures are kept. Successful runs can reach a hundred thousand per second,
-so they are sampled with a token bucket, which spreads them over time and keeps a burst of a few thousand whole. Runs
-that took at least a millisecond take precedence over shorter ones.
+Most entries come from the flow thread, which owns the node's tasks in flight.
+
+All failures are kept. Successful runs can reach a hundred thousand per second, so they are sampled with a token
+bucket, which spreads them over time and keeps a burst of a few thousand whole. Runs that took at least a millisecond
+take precedence over shorter ones.
 """
 
 from __future__ import annotations
@@ -90,7 +92,7 @@ class RunNotes:
         self, keys: Sequence[int], values: Sequence[bytes], state: RunState, run_s: Mapping[int, float] = NO_TIMES
     ) -> None:
         """Record a batch of first runs, or of tasks that never ran, that ended without an error."""
-        columns = decode_columns(values) if values else None
+        columns = decode_columns(values) if values else None  # `values` are the tasks' Kafka records
         if columns is None:  # at least one task has options
             for key, value in zip(keys, values, strict=True):
                 self.note(key, value, state, run_s=run_s.get(key, 0.0))
@@ -98,6 +100,7 @@ class RunNotes:
         run_ms = [round(1000 * run_s.get(key, 0.0)) for key in keys] if run_s else repeat(0)
         handlers, kinds, _, submitted_ms = columns
         now_ms = repeat(self._now_ms())
+        # The fields of `EndedRun` in order. The constants are attempt 1, no error and no retry time.
         rows = zip(keys, handlers, kinds, repeat(state), repeat(1), submitted_ms, now_ms, run_ms, repeat(""), repeat(0))
         self._buffer.extend(map(_new_tuple, repeat(EndedRun), rows))
 

@@ -2,6 +2,9 @@
 
 First runs of at-least-once tasks need no claim, and are in `FastPath`. `TaskLife`, the full state machine, adopts such
 a task if it fails, if its partition is lost while it runs, or if another record with its key arrives and needs a claim.
+
+A key is the integer that identifies a task. A *claim* is an entry in the replicated ledger that gives one node the
+right to run a task. The flow thread is the one thread that owns a node's queues and its tasks in flight.
 """
 
 from __future__ import annotations
@@ -47,7 +50,7 @@ class TaskRouter:
             records = []
             for record in event.records:
                 key = record.task.key
-                if self._unclaimed.fast_path.is_becoming_final(key):
+                if self._unclaimed.fast_path.is_becoming_final(key):  # it has ended, and that is being recorded
                     self._unclaimed.fast_path.add_duplicate(key, (record.place, record.offset, record.value))
                     continue
                 if self._unclaimed.fast_path.is_running(key):
@@ -70,6 +73,7 @@ class TaskRouter:
             self._claimed.handle(claims.RecordsArrived(records=duplicates), now)
 
     def _record(self, key: int, entry: Entry) -> Record:
+        """Convert an entry of `FastPath` to the record that `TaskLife` works with."""
         place, offset, value = entry
         envelope = decode_envelope(value)
         task = task_of(key, envelope, place.queue.priority)
@@ -83,11 +87,13 @@ class TaskRouter:
             self._succeeded(Done(keys=keys), run_s)
 
     def _succeeded(self, event: Done, run_s: Mapping[int, float]) -> None:
+        """Add a sample of these runs to the history, and pass them all to `FastPath`."""
         if sampled := self._notes.chosen(event.keys, run_s):
             self._notes.ended(*self._unclaimed.fast_path.values(sampled), RunState.DONE, run_s)
         self._unclaimed.handle(event)
 
     def ended(self, outcomes: list[Outcome], now: float) -> None:
+        """Pass each outcome to its state machine. Failed runs of `FastPath` are adopted by `TaskLife` first."""
         self._cancels.ended(outcomes)
         without_results: list[int] = []
         keys: list[int] = []
@@ -97,6 +103,7 @@ class TaskRouter:
         failed: list[int] = []
         claimed_keys = self._claimed.life.keys()
         for outcome in outcomes:
+            # `seq` is the ID under which the task was given to the executor.
             if outcome.seq in claimed_keys:  # a check's `key` may differ from its `seq`
                 claimed_outcomes.append(outcome)
             elif outcome.status is not Status.DONE:

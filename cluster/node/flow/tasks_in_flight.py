@@ -2,6 +2,11 @@
 
 Two state machines share them, and no key is in both: first runs of at-least-once tasks are in `FastPath`, and all
 others in `TaskLife`. The flow thread owns this object.
+
+The flow thread is the one thread that owns a node's queues and its tasks in flight. A key is the integer that
+identifies a task. `TaskLife` *claims* a task in the replicated ledger before it runs, and both *mark* it there as
+executed afterward. The executor runs the tasks in worker processes. A record is *given back* when it returns to its
+queue unfinished.
 """
 
 from __future__ import annotations
@@ -93,18 +98,22 @@ class TasksInFlight:
         return dict(self._claimed.failures.retried)
 
     def died(self) -> Counter[str]:
+        """Return the number of dead-lettered tasks by handler."""
         return Counter(dict(self._claimed.failures.dead)) + Counter(dict(self._unclaimed.dead_lettered))
 
     def is_task_running(self, key: int) -> bool:
         return self._fast_path.is_running(key) or self.life.state(key) is State.RUNNING
 
     def envelope(self, key: int) -> Envelope | None:
+        """Return the decoded record of a task in flight, or None."""
         unclaimed, claimed = self._fast_path.record(key), self.life.record(key)
         if unclaimed is not None:
-            return unclaimed[2]
+            _, _, envelope = unclaimed
+            return envelope
         return None if claimed is None else decode_envelope(claimed.value)
 
     def place(self, key: int) -> RecordPlace | None:
+        """Return the queue and the origin of a task in flight, or None."""
         claimed = self.life.record(key)
         return self._fast_path.place(key) if claimed is None else claimed.place
 
@@ -113,6 +122,7 @@ class TasksInFlight:
         return [*self._fast_path.running(), *self.life.keys()][:count]
 
     def wait_s(self, now: float, longest_s: float) -> float:
+        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
         return self._claimed.wait_s(now, self._unclaimed.wait_s(now, longest_s))
 
     def follow_cancellations(self, now: float) -> None:
@@ -121,6 +131,7 @@ class TasksInFlight:
             self._claimed.handle(claims.CancelsChanged(keys=self._cancels.unwanted()), now)
 
     def deliver(self, events: Iterable[Event | claims.RecordsArrived], now: float) -> None:
+        """Pass dispatched records to the state machine that `sorter` has chosen for them."""
         for event in events:
             if isinstance(event, claims.RecordsArrived):
                 self._report_fast_path(now)
@@ -129,6 +140,7 @@ class TasksInFlight:
                 self._unclaimed.handle(event)
 
     def revoke(self, origin: Origin, now: float) -> None:
+        """Start no more tasks of a partition assignment or loan that has ended, and claim those that are running."""
         running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(origin)))
         self.router.adopt(running, now, is_revoked=True)
         self._claimed.handle(claims.Revoked(origin=origin), now)
@@ -162,11 +174,13 @@ class TasksInFlight:
         return Counter((task.handler, task.kind) for task in self._pending)
 
     def _report_fast_path(self, now: float) -> None:
+        """Tell `TaskLife` whether the fast path is busy, because a task that must run alone waits for it."""
         if (is_busy := len(self._fast_path) > 0) != self._is_fast_path_busy:
             self._is_fast_path_busy = is_busy
             self._claimed.handle(claims.FastPathBusy(is_busy=is_busy), now)
 
     def _offer(self, now: float) -> None:
+        """Offer the ready tasks to the executor. Cancelled ones, and all while stopping, end as returned instead."""
         runs, cancelled = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
         has_claimed = bool(self._pending or self._claimed.runs)
         self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
@@ -192,6 +206,8 @@ class TasksInFlight:
 
         Their slots may have been given away while they waited to be checked. In the executor's queue they would be
         returned, and then checked again and again. Here they get the next free slot.
+
+        Tasks that are paused or can no longer run here are appended to `returned`.
         """
         capacity, ready = self._executor.capacity(), []
         for task in runs:

@@ -1,6 +1,10 @@
 """Changes to the limits and the membership, which operators make through any node.
 
 Callers react differently to "not changed", "possibly changed" and "refused", so the errors distinguish them.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. A *barrier* waits until the local
+replica has all earlier changes. The *switch* is the moment at which an upgraded cluster stops supporting nodes of
+versions 0.1 and 0.2. To *drain* a node is to pause it. A *session* is the period in which a node may claim tasks.
 """
 
 from __future__ import annotations
@@ -60,6 +64,7 @@ class OperatorChanges:
         self._keys, self._limits, self._version = keys, limits, version
 
     def await_majority(self, timeout_s: float) -> None:
+        """Wait until a quorum responds."""
         try:
             self._keys.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
@@ -77,6 +82,7 @@ class OperatorChanges:
             self._propose(change, timeout_s)
 
     def _propose(self, change: Change, timeout_s: float) -> None:
+        """Commit a change to the ledger, and wait until it applies on this node."""
         deadline = time.monotonic() + timeout_s
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
@@ -102,6 +108,7 @@ class OperatorChanges:
             return command(change)
 
     def _check_drain(self, node: str) -> None:
+        """Raise `Refused` if `node` may not be drained."""
         keys = self._keys
         linked = keys.linked() | {keys.statistics().node}
         drained = drained_nodes(self._limits.state())

@@ -5,6 +5,10 @@ that a late request cannot take effect after its successor.
 
 If the session closes during a request, the key service sends the request again in the next session. A new session can
 therefore start with the shares of the last request.
+
+The key service (`KeyService`) is this node's access to the ledger, the state that Raft replicates. A `Share` has the
+amount that a node holds and the amount that it wants. Shares belong to the node's *session*, which stays open while the
+node renews its *lease*.
 """
 
 from __future__ import annotations
@@ -57,6 +61,7 @@ class HeldShares:
         self._resolve_pending()
         if self._pending is None and self._is_new_session:
             self._is_new_session = False
+            # The last request may have been applied in the new session.
             shares = {row.name: self._keys.shares(row.name).get(self.session, NOTHING) for row in self._last_rows}
             self._shares = {name: share for name, share in shares.items() if share != NOTHING}
         return self._pending is None
@@ -85,6 +90,7 @@ class HeldShares:
             current = self.own_share(subject)
             if current != (one.hold, one.wanted):
                 rows.append(ShareRow(subject, totals[subject], one.hold, one.wanted))
+                # A reduction counts immediately, but an increase only once the ledger has granted it.
                 self._shares[subject] = Share(min(current.held, one.hold), one.wanted)
         if rows:
             self._last_rows = rows
@@ -95,12 +101,14 @@ class HeldShares:
         return bool(rows)
 
     def _resolve_pending(self) -> None:
+        """Try to get the result of the pending request. On an error, choose how the next try will get it."""
         if self._pending is None:
             return
         rows, fetch = self._pending
         try:
             shares = fetch()
         except OutcomeUnknown as error:
+            # The request may have been applied. Repeating it under its call ID returns its result.
             repeat = partial(self._keys.repeat, error.call_id, timeout_s=REQUEST_TIMEOUT_S) if error.call_id else None
             self._pending = _PendingRequest(
                 rows, self._read_shares if repeat is None else partial(_granted_shares, rows, repeat)

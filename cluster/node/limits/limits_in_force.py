@@ -2,6 +2,10 @@
 
 The ledger's thread replaces the rules. Another thread then updates the executor, which returns its queued tasks of
 paused or purged handlers and lanes so that the new rules apply to them. Every node logs every change and who made it.
+
+The ledger is the state that Raft replicates to every node. Operators set the limits there. The executor manages this
+node's worker processes. A lane is a class of tasks with similar cost, such as `cpu-short`. A *barrier* waits until the
+local replica of the ledger has all earlier changes.
 """
 
 from __future__ import annotations
@@ -22,7 +26,9 @@ _log = logging.getLogger(__name__)
 
 
 class LimitsInForce:
-    """`rules` follows the ledger immediately, so it is current after a barrier. `apply` updates the executor.
+    """The operators' limits, pauses and purges as they apply on this node.
+
+    `rules` follows the ledger immediately, so it is current after a barrier. `apply` updates the executor.
 
     `on_change` is called on the ledger's thread after the rules were replaced, and must not block.
     """
@@ -52,6 +58,7 @@ class LimitsInForce:
         return self.applied
 
     def max_backlog_s(self) -> float:
+        """Return the backlog, in seconds of work, above which submits are refused."""
         override = self.applied.value(Kind.MAX_BACKLOG_S)
         return self._max_backlog_s if override is None else float(override)
 
@@ -62,6 +69,7 @@ class LimitsInForce:
             return
         self._executor_state = state
         self._update_executor(executor)
+        # Find the handlers that were paused or purged, and the lanes that were purged, since the last call.
         handlers = set(state.paused_handlers() - before.paused_handlers())
         handlers |= dict(state.purged_handlers().items() - before.purged_handlers().items()).keys()
         lanes = dict(state.purged_lanes().items() - before.purged_lanes().items()).keys()

@@ -10,6 +10,7 @@ from quorate.cluster.values.views import ChangeView, LimitsView
 
 
 def limits_view(state: LimitsState) -> LimitsView:
+    """Return the view. `numbers` are the numeric limits, and drained nodes are listed among the pauses."""
     paused = sorted([*state.paused.values(), *state.drains.values()], key=lambda change: change.number)
     return LimitsView(
         numbers=_changes(state.numbers.values()),

@@ -1,8 +1,12 @@
-"""Manages this node's shares of cluster-wide concurrency and rate limits (shell around `fair_shares.py`).
+"""Manages this node's shares of cluster-wide concurrency and rate limits, as `fair_shares.py` plans them.
 
 The ledger ensures that the shares never add up to more than the total. This thread requests more when tasks are
 waiting, returns what other nodes need, and updates the executor. When the node's lease is about to end, no more tasks
 of such handlers start here, so the last runs have a few seconds to finish before other nodes can get the share.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. A *total* is one such limit, and its
+*subject* names the type of limit and the handler, as in `rate:NAME`. Shares are valid while the node renews its *lease*
+in the ledger. The executor runs the tasks and enforces the shares.
 """
 
 from __future__ import annotations
@@ -48,6 +52,7 @@ class SharedTotals:
 
     def _run(self) -> None:
         while not self._thread.stopping.wait(POLL_S):
+            # Rates are scaled up, so that several nodes can divide even a rate of 1.
             totals = {
                 subject: value * (RATE_UNITS if subject.startswith(RATE) else 1)
                 for subject, value in totals_of(self._limits.state()).items()
@@ -60,6 +65,7 @@ class SharedTotals:
                 return
 
     def _rebalance(self, totals: Mapping[str, int]) -> None:
+        """Plan this node's share of each total from its demand, apply it, and request it from the ledger."""
         held = self._shares
         if not held.is_leased():
             self._apply(dict.fromkeys(totals, 0))

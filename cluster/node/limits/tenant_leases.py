@@ -2,6 +2,10 @@
 
 The ledger holds at most a thousand names of shared totals. Unused shares are therefore returned immediately, before
 more are requested. `TenantShares.next_request` chooses the content of each request.
+
+A tenant is an ID on a task, usually a customer. A tenant's limit is a cluster-wide *total*, of which each node holds a
+*share*. `KeyService` is this node's access to the ledger, the state that Raft replicates. The flow thread dispatches
+tasks, and so knows which tenants need a share.
 """
 
 from __future__ import annotations
@@ -50,10 +54,12 @@ class TenantLeases:
         shares, turn = self._shares, int(time.time() / TURN_S)
         if not shares.resolve():
             return False
+        # The arguments of `allot`. It runs while the flow thread is between two passes of its loop.
         state = shares.session, shares.own_share, shares.names(), shares.others, turn, time.monotonic()
         return self._request(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
 
     def _request(self, allotted: TenantShares) -> bool:
+        """Send the next request, if one is needed. Return whether one was sent and its result is known."""
         shares = self._shares
         if not shares.request(allotted.totals, allotted.next_request(shares.own_share, shares.others)):
             return False

@@ -2,6 +2,10 @@
 
 Running tasks of a partition that is handed over are claimed, so that the next owner does not start them too. If all
 voters are drained, they keep their partitions and lend the tasks to non-voting nodes.
+
+Voters are the nodes that vote in Raft, and only they own partitions. `KeyService` is this node's access to the ledger,
+the state that Raft replicates. A *claim* there gives one node the right to run a task. `flow` is the thread that starts
+tasks, and `keeper` manages this node's partitions.
 """
 
 from __future__ import annotations
@@ -40,6 +44,7 @@ class Drain:
 
     @property
     def state(self) -> DrainState:
+        """Whether this node is not drained, is still handing over partitions or running tasks, or is done."""
         if not self._is_drained:
             return DrainState.NONE
         is_done = self._keeper.has_drained and not self._flow.keys_in_flight(1)

@@ -4,6 +4,11 @@ A node's claims normally stay valid until its lease ends. However, the executor'
 Once the kernel reports that the node and all its runners are gone, the fork server executes `client/last_will.py`. That
 program asks any live node to close the session, so the claims are taken over immediately. If it cannot run, as when the
 machine fails, the lease expires as usual.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. A session is the period in which a
+node may hold claims, which are ledger entries that give it the right to run a task. It stays open while the node renews
+its *lease*. *Runners* are the processes that run tasks, and the fork server is the helper process from which workers
+are forked.
 """
 
 from __future__ import annotations
@@ -17,13 +22,14 @@ from quorate.executor import Executor
 
 
 class LastWill:
-    """One thread calls `renew` periodically. `files` are the TLS files, if the other nodes' API uses TLS."""
+    """Keeps the fork server's command up to date. `files` are the TLS files, if the other nodes' API uses TLS."""
 
     def __init__(self, node: str, keys: KeyService, executor: Executor, files: TlsFiles | None) -> None:
         self._node, self._keys, self._executor, self._files = node, keys, executor, files
         self._sent: tuple[str, ...] = ()
 
     def renew(self) -> None:
+        """Update the command if the session or the other nodes have changed. One thread calls this periodically."""
         session, _ = self._keys.lease()
         peers = [decode_news(status).api for _, status in self._keys.peer_status().values()]
         argv = command(self._node, session, sorted(api for api in peers if api), self._files) if session else ()

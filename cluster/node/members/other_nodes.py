@@ -1,4 +1,8 @@
-"""Provides the latest status of the other nodes, and the handlers that they have."""
+"""Provides the latest status of the other nodes, and the handlers that they have.
+
+Every node broadcasts its status (`NodeNews`) about once a second. `KeyService`, this node's member of the Raft group,
+receives them.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ class OtherNodes:
         return [decode_news(status) for age_s, status in statuses if age_s < STATUS_EXPIRES_S]
 
     def directory(self) -> HandlerDirectory:
+        """Return the other nodes' handlers, as of the last `refresh`."""
         return self._directory
 
     def refresh(self) -> list[NodeNews]:

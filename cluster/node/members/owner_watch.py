@@ -1,6 +1,10 @@
-"""The thread with which the leader takes partitions away from dead and unreachable nodes (shell around `absences.py`).
+"""The thread with which the leader takes partitions away from dead and unreachable nodes.
 
 It is separate from the thread of `partition_keeper.py` because probing a port can block.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. Its partitions table assigns Kafka
+partitions to *sessions*: a node opens a numbered session when it starts or has lost its previous one. To *evict* a
+session is to take its partitions away. `Absences` decides when a node has been absent for long enough.
 """
 
 from __future__ import annotations
@@ -36,6 +40,7 @@ class OwnerWatch(WatchedThread):
                 self._evict_absent(sessions)
 
     def _evict_absent(self, sessions: set[int]) -> None:
+        """Note which of these sessions are absent, and on the leader evict those that are overdue or closed."""
         keys = self._keys
         nodes = {each.number: each.node for each in keys.sessions() if each.open and each.number in sessions}
         members, linked = set(keys.members()), keys.linked() | {self._node}
@@ -43,6 +48,7 @@ class OwnerWatch(WatchedThread):
         # A leader without a quorum cannot evict, and its proposal must not take effect after the others return.
         is_leader = keys.leader() == self._node and 2 * len(present) > len(members)
         absent = [session for session, node in nodes.items() if node not in present]
+        # A refused connection shows that the process is gone, which allows an earlier eviction.
         refusing = [each for each in absent if is_leader and nodes[each] not in linked and is_refused(nodes[each])]
         evicted = self._absences.overdue(absent, refusing, time.monotonic()) | (sessions - nodes.keys())
         if not (is_leader and evicted):

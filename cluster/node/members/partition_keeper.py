@@ -1,4 +1,4 @@
-"""Keeps this node's partition readers in line with the partitions table (shell around `node_grants.py`).
+"""Keeps this node's partition readers in line with the partitions table, as `NodeGrants` decides.
 
 A voter volunteers in that table, and is granted partition *numbers*: number N stands for partition N of the task topic
 and of every delay tier. The readers are the Kafka consumers of those topics.
@@ -6,6 +6,11 @@ and of every delay tier. The readers are the Kafka consumers of those topics.
 The thread wakes on every change of the table and never blocks, so a handover takes two Raft commands plus the readers'
 own work. A grant is applied only after the local replica has applied the command that made it. The replica then also
 contains every mark and claim that the previous owner made before its release, so readers need no barrier.
+
+The table is part of the ledger, the state that Raft replicates. A node appears there under its *session*, which stays
+open while it renews its *lease*. A *claim* is the right to run a task, a *mark* records a task as executed, and a
+*barrier* waits until the local replica has all earlier changes. A grant's *epoch* changes with its owner. The *switch*
+is the moment at which an upgraded cluster starts to use the task topic.
 """
 
 from __future__ import annotations
@@ -76,7 +81,7 @@ class PartitionKeeper:
         self._node_grants = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
-        self._settled_session = NOBODY
+        self._settled_session = NOBODY  # the last session that has received all of its partitions
         self._leader_seen_at = -math.inf
         self._proposal: Future[Any] | None = None
         self._retry_at = 0.0
@@ -144,6 +149,7 @@ class PartitionKeeper:
         return "it is waiting for its share of the partitions"
 
     def _session(self) -> int:
+        """Return this node's session, or `NOBODY` if its lease has expired."""
         session, until = self._keys.lease()
         return session if time.monotonic() < until else NOBODY
 
@@ -161,15 +167,19 @@ class PartitionKeeper:
             self._wake.clear()
 
     def _step(self, now: float) -> None:
+        """Pass the current grants to the readers, and propose the next change to the table if one is needed."""
         leader, peers = self._keys.leader(), responsive_peers(self._keys)
-        if sees_leader := self._has_quorum(peers) if leader == self._node else leader in peers:
+        sees_leader = self._has_quorum(peers) if leader == self._node else leader in peers
+        if sees_leader:
             self._leader_seen_at = now
-        may_propose = sees_leader and self._may_propose(now)  # before the table is read, which it may change
+        # Ask before reading the table, so that the table includes the effect of a proposal that has just finished.
+        may_propose = sees_leader and self._may_propose(now)
         node = NodeCondition(
             session=self._session(),
             may_own=self._may_own(),
             is_drained=self._is_drained,
             has_trouble=any(reader.trouble for reader in self._readers),
+            # 0 until the task topic's partition count is known.
             count=self._scanner.partition_count and min(NUMBERS_MAX, max(r.partition_count for r in self._readers)),
             is_new_cluster=self._is_new_cluster,
         )
@@ -182,6 +192,7 @@ class PartitionKeeper:
         command = self._node_grants.step(state, node, released, now)
         self._assign(self._node_grants.grants, released)
         if command is None:
+            # Is a number meant for this session, but still owned by another?
             expects_more = any(each.target == node.session != each.session for each in state.numbers)
             if node.session in state.volunteers and not expects_more:
                 self._settled_session = node.session
@@ -199,6 +210,7 @@ class PartitionKeeper:
         return self._proposal is None and now >= self._retry_at
 
     def _assign(self, grants: Mapping[int, Grant], released: set[int]) -> None:
+        """Pass changed grants to the readers, and log which numbers were gained, handed over or lost."""
         if grants == self._assigned:
             return
         for reader in self._readers:

@@ -1,4 +1,7 @@
-"""Checks of whether other nodes can be reached."""
+"""Checks of whether other nodes can be reached.
+
+`KeyService` is this node's member of the Raft group, which holds the connections to its peers.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 Until the switch, an upgraded node accepts submits but runs nothing, and can still be rolled back. The leader switches
 as soon as every node is connected and upgraded. A cluster that cannot have old nodes does not wait for absent ones.
+
+Those versions have a topic per class of tasks, called the lane topics or legacy topics. The switch is recorded in the
+ledger. `KeyService` is this node's access to the ledger, the state that Raft replicates. Its *members* are the voters,
+the nodes that vote in Raft.
 """
 
 from __future__ import annotations
@@ -92,6 +96,7 @@ class Upgrade:
         return list(excluded)
 
     def _run(self) -> None:
+        """Poll until the cluster has switched. The leader proposes the switch once no node holds it up."""
         while not self.is_switched:
             ledger = self._keys.statistics()
             # A leader with a session has applied the whole log, so it knows every non-voting node.

@@ -1,4 +1,7 @@
-"""On the leader, replaces long-absent voters with non-voting nodes (shell around `engine/members/votes.py`)."""
+"""On the Raft leader, replaces long-absent voters with non-voting nodes.
+
+`Votes` decides each change, and `KeyService`, this node's member of the Raft group, carries it out.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import time
 from quorate.cluster.engine.members.votes import Votes
 from quorate.consensus import ConsensusError, KeyService
 
-CHANGE_S = 3.0  # short, because a non-voting node already has the whole ledger
+CHANGE_S = 3.0  # short, because a non-voting node already has all the replicated state
 
 _log = logging.getLogger(__name__)
 

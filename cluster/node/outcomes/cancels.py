@@ -2,6 +2,10 @@
 
 `tables/cancels.py` explains this order, and `cancels/cancel_answer.py` determines the result. If this node fails
 partway, the tasks still never start, and repeating the call on any node completes the cancellation.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. A *mark* there records a task's final
+outcome, and a *claim* gives one node the right to run it. Each live node has an open *session*, under which it
+acknowledges. A session that has not acknowledged is *silent*.
 """
 
 from __future__ import annotations
@@ -38,10 +42,12 @@ class Cancels:
         number = self._propose(unwanted(keys, is_forced=is_forced), timeout_s)
         _log.info("cancelled tasks=%d first=%d is_forced=%s", len(keys), keys[0], is_forced)
         silent_sessions = []
+        # There is no need to wait if every task had already finished in some other way.
         if any(one.outcome in (None, Outcome.CANCELLED) for one in initial):
             silent_sessions = self._await_acks(number, min(ACK_TIMEOUT_S, timeout_s * 0.7))
         session_names, started = SessionNames(self._keys, self._name), self._table.state.started
         after_acks = self._ledger_facts(keys)
+        # A silent node may be running one of the tasks, so nothing can be marked until it has acknowledged.
         if not silent_sessions:
             self._mark([one.key for one in after_acks if may_be_marked(one, started, session_names)], deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
@@ -57,6 +63,7 @@ class Cancels:
         ]
 
     def _propose(self, command: Sequence[Any], timeout_s: float) -> int:
+        """Record the request in the ledger, and return the number that the nodes will acknowledge."""
         try:
             number: int = self._keys.command(command, timeout_s=timeout_s)
         except NoQuorum as error:
@@ -89,6 +96,7 @@ class Cancels:
         self._history.cancelled(keys)
 
     def _ledger_facts(self, keys: Sequence[int]) -> list[LedgerFacts]:
+        """Return each key's outcome and claim, and the lowest key that was never issued."""
         claims = self._keys.claims(keys)  # read first: a claim is gone when its key is executed
         high_water = self._keys.high_water()
         return [

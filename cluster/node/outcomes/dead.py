@@ -4,6 +4,10 @@ A retry is a new task with its own key and with `retry_of` in its envelope. The 
 ledger before the task is stored, and the dead task is *settled* last: a record in the dead-letter topic says that it
 was retried or discarded. An interrupted command that is run again on any node therefore finds the same new key, so no
 task is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
+
+A key is the integer that identifies a task. The *envelope* is a task's decoded record, and a *place* is a position in
+the dead-letter topic. `KeyService` is this node's access to the ledger, the state that Raft replicates. Binding a key
+there is atomic: the first key wins.
 """
 
 from __future__ import annotations
@@ -44,8 +48,8 @@ RETRY_BOUND_S = 30 * 86_400.0  # an interrupted retry that is run again within t
 class _ScanResult:
     found: list[FoundDead]
     cursor: str
-    looked: int
-    total: int
+    looked: int  # the records before `cursor`
+    total: int  # all records of the topic
 
 
 class DeadTasks:
@@ -95,7 +99,7 @@ class DeadTasks:
         if Verb(verb) is Verb.RETRY:
             views += self._retry(unsettled, who, deadline)
         else:
-            settled = [(one, 0) for one in unsettled]
+            settled = [(one, 0) for one in unsettled]  # a discarded task has no new key
             views += self._store_settlements(Verb.DISCARD, settled, who, deadline)
         cursor = scan.cursor and f"{scan.cursor}@{started_ms}"
         return SettledPage(tasks=tuple(views), cursor=cursor, looked=scan.looked, total=scan.total)
@@ -116,6 +120,7 @@ class DeadTasks:
     def _scan(
         self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
     ) -> _ScanResult:
+        """Search the topic from `cursor` until the page is full or time is up. Raises `Refused`, `Unavailable`."""
         if dead_filter.outcome not in ("", *FINAL_FAILURES):
             raise Refused(f"unknown outcome {dead_filter.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
         if cursor and parse_place(cursor) is None:
@@ -136,13 +141,14 @@ class DeadTasks:
             is_settled=self._results.is_settled,
             submitted_before_ms=submitted_before_ms,
         )
+        # If the filter names keys or places, start at their known offsets instead of reading everything.
         start_offsets = starts(self._results.dead_places(dead_filter.keys), positions) if search.is_by_name else None
         size_bytes, counted = 0, 0
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             next_cursor = ""
             for record in topic.records(cursor, start_offsets):
                 search.scan(record)
-                if len(search.found) > counted:
+                if len(search.found) > counted:  # this record matched
                     counted, size_bytes = len(search.found), size_bytes + len(record.value)
                 if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
                     next_cursor = f"{record.partition}:{record.offset + 1}"
@@ -162,6 +168,7 @@ class DeadTasks:
             _log.debug("dead_tasks_without_barrier why=%s", error)
 
     def _retry(self, found: Sequence[FoundDead], who: str, deadline: float) -> list[SettledView]:
+        """Store a new task for each dead one, and then settle those whose new task was stored."""
         views: list[SettledView] = []
         retries: list[tuple[FoundDead, str, bytes]] = []
         for one in found:
@@ -177,12 +184,12 @@ class DeadTasks:
             self._producer,
             [
                 ToStore(
-                    f"{DEAD_VALUE}{one.view.key}",
-                    key,
-                    until_ms,
-                    topic,
-                    record,
-                    one.envelope.order if one.envelope else 0,
+                    value=f"{DEAD_VALUE}{one.view.key}",
+                    key=key,
+                    until_ms=until_ms,
+                    topic=topic,
+                    record=record,
+                    order=one.envelope.order if one.envelope else 0,
                 )
                 for key, (one, topic, record) in zip(new_keys, retries, strict=True)
             ],
@@ -215,6 +222,7 @@ class DeadTasks:
     def _store_settlements(
         self, verb: Verb, settled: Sequence[tuple[FoundDead, int]], who: str, deadline: float
     ) -> list[SettledView]:
+        """Write a settlement record for each dead task, which comes with the key of its retry or 0."""
         at_ms = int(time.time() * 1000)
         records = [
             (

@@ -5,6 +5,10 @@ A task is in doubt when its check cannot determine whether an attempt took effec
 delays no other task.
 
 This module also lists possible double effects: runs that finished after another session had taken over their key.
+
+A *check* is a user's function that looks for a task's effect. A key is the integer that identifies a task. `KeyService`
+is this node's access to the ledger, the state that Raft replicates. A session is the period in which a node may hold
+claims, which are ledger entries that give it the right to run a task. An *envelope* is a task's decoded record.
 """
 
 from __future__ import annotations
@@ -43,6 +47,7 @@ class Doubts:
         self._logged_overtaken = 0
 
     def page(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
+        """List the tasks in doubt with keys above `after`, and only those among `keys` if any are given."""
         deadline = time.monotonic() + timeout_s
         self._await_ledger(min(BARRIER_S, timeout_s / 2))
         doubts = self._keys.in_doubt()
@@ -94,6 +99,7 @@ class Doubts:
         self._watch_overtaken()
 
     def overtaken(self, *, timeout_s: float) -> OvertakenPage:
+        """List the possible double effects, newest first."""
         self._await_ledger(min(BARRIER_S, timeout_s / 2))
         nodes = {session.number: session.node for session in self._keys.sessions()}
         views = [
@@ -113,9 +119,11 @@ class Doubts:
         return OvertakenPage(overtaken=tuple(views), total=self._keys.statistics().double_effect_count)
 
     def _watch_overtaken(self) -> None:
+        """Log the possible double effects that were recorded since the last call."""
         count = self._keys.statistics().double_effect_count
         if count > self._logged_overtaken:
-            newest = self._keys.double_effects()[self._logged_overtaken - count :][-LOGGED_KEYS_MAX:]
+            new_count = count - self._logged_overtaken
+            newest = self._keys.double_effects()[-new_count:][-LOGGED_KEYS_MAX:]
             _log.warning(
                 "possible_double_effects count=%d newest=%s: these tasks finished after another session had taken them over; "
                 "see `quorate doubt overtaken`",
@@ -169,7 +177,8 @@ class Doubts:
         """Add what each task's record says. A task whose record is not found in time is left as it is."""
         envelopes = {view.key: self._in_memory(view.key) for view in views}
         if wanted := {view.key: view.after for view in views if envelopes[view.key] is None}:
-            envelopes |= {key: task.envelope for key, task in self._stored.find(wanted, within_s)[0].items()}
+            found, _ = self._stored.find(wanted, within_s)
+            envelopes |= {key: task.envelope for key, task in found.items()}
         return [_with_task(view, envelopes[view.key]) for view in views]
 
 

@@ -1,4 +1,11 @@
-"""Gathers the facts about a task that `explanation.py` turns into sentences."""
+"""Gathers the facts about a task that `explanation.py` turns into sentences.
+
+Each `_with_*` method returns the facts with more fields filled in. A task's *envelope* is its decoded record. That
+record is in memory if the task is in flight here, in a *delay tier* (a topic for delayed tasks) if it is not due, and
+otherwise in the *task log* (the task topic). A task's *place* is its position in this node's executor. A lane is a
+class of tasks with similar cost, such as `cpu-short`. `KeyService` is this node's access to the ledger, the state that
+Raft replicates.
+"""
 
 from __future__ import annotations
 
@@ -82,6 +89,7 @@ class Explanations:
             submitted_ms=facts.submitted_ms,
             whys=explain(facts, utc_offset_s),
             runs=runs,
+            # The API address of the node that runs the task, which knows more about it.
             ask=next((news.api for news in self._others.news() if runs_elsewhere and news.name == status.node), ""),
         )
         return with_last_failure(view, status, facts.envelope)
@@ -104,11 +112,13 @@ class Explanations:
             facts = replace(facts, handler=delayed.handler, submitted_ms=delayed.submitted_ms, envelope=delayed)
         if status.due_ms > facts.now_ms:
             return facts
+        # `after` is the number of failed attempts in a record, and tells a retry's record from earlier ones.
         after = status.attempt if status.state is TaskState.RETRYING else 0
         try:
             found, is_complete = self._stored.find({status.key: after}, max(0.1, deadline - time.monotonic()))
         except Unavailable:
             return replace(facts, is_whole=False)
+        # The task's current record is not in the log. If it is due, it is overdue in its tier.
         if status.key not in found or (delayed is not None and found[status.key].envelope.after < delayed.after):
             return replace(
                 facts, is_whole=is_complete, overdue_ms=due_ms if is_complete and due_ms <= facts.now_ms else 0
@@ -119,12 +129,14 @@ class Explanations:
 
     def _delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
         """Return the due time and the envelope of a task's newest record in the delay tiers, or 0 and None."""
-        if (record := self._delays.records({key}, max(0.1, deadline - time.monotonic()) / 2)[0].get(key)) is not None:
+        records, _ = self._delays.records({key}, max(0.1, deadline - time.monotonic()) / 2)
+        if (record := records.get(key)) is not None:
             with suppress(RecordError):
                 return record.due_ms, decode_envelope(record.value)
         return 0, None
 
     def _with_queue(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
+        """Add the lane, the backlog and the handler's load for a task that is waiting to start."""
         handler = envelope.handler
         lane = self._lane_for(handler, envelope.kind).value
         is_here = handler in self._executor.handlers
@@ -141,6 +153,8 @@ class Explanations:
         )
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
+        """If the task waits for earlier tasks with its order key, add their number and the first one's status."""
+        # The table lists a key as negative until its submit is confirmed.
         unfinished = [abs(key) for key in self._orders.listed(order).unfinished(self._keys.executed)]
         if facts.status.key not in unfinished[1:]:
             return facts
@@ -148,6 +162,7 @@ class Explanations:
         return replace(facts, waits_for=first, predecessors=unfinished.index(facts.status.key))
 
     def _with_limits(self, facts: TaskFacts) -> TaskFacts:
+        """Add the pauses, purges and limits that apply to the task, and the load of its lane on this node."""
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
@@ -167,7 +182,10 @@ class Explanations:
         )
 
     def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:
-        """Return a task's runs, newest first, searching back to its submit time, which any run reveals if unknown."""
+        """Return a task's runs, newest first, searching the history back to its submit time.
+
+        If `submitted_ms` is 0, the time is taken from the newest run.
+        """
         run_filter = TaskFilter(keys=(key,))
         try:
             if not submitted_ms:

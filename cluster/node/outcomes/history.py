@@ -2,6 +2,9 @@
 
 The history is in Kafka, so any node can answer for the whole cluster. A call searches from the newest record backward
 for a few seconds at most, and returns a cursor for the next call.
+
+Each record is a *block* of runs. A cursor is "OFFSET:ROWS": the block at which to continue, and how many of its runs
+are still to be searched. `RunNotes` buffers the runs, and leaves out some successful ones under load.
 """
 
 from __future__ import annotations
@@ -55,7 +58,7 @@ class TaskHistory:
             self._producer.send(self._topic, [(b"", block)], self._on_delivery, chosen=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:
-        """Store these cancellations immediately: a ledger that is rebuilt from Kafka has no other source for them."""
+        """Store these cancellations immediately: if the Raft state is lost, Kafka has no other trace of them."""
         self._notes.cancelled(keys)
         self.store()
 
@@ -68,6 +71,7 @@ class TaskHistory:
         until = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
         offset, rows = position or (None, 0)
+        # Read the cursor's block again only if some of its runs are left.
         below = offset if offset is None or not rows else offset + 1
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             low, end = topic.ends.get(PARTITION, (0, 0))
@@ -76,6 +80,7 @@ class TaskHistory:
                 search.scan(record, rows if record.offset == offset else None)
                 reached = record.offset
                 if search.is_over or search.is_full or time.monotonic() >= until:
+                    # There is no next page if older blocks cannot match, or if the oldest block is finished.
                     has_more = not search.is_over and search.cursor != f"{low}:0"
                     break
         return HistoryPage(

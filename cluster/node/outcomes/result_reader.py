@@ -4,6 +4,10 @@ Results are stored in Kafka, so they outlive every node. `result_index.py` descr
 dead tasks, the reader tracks which exist, which are settled, and where the newest are stored. A record with `FLOOR_KEY`
 in the results topic is not a result. It publishes the *floor*, the key below which results may have expired. Kafka
 keeps results for their TTL plus some *slack*.
+
+A key is the integer that identifies a task. Keys are issued in ascending order by the ledger, the state that Raft
+replicates. A dead task is *settled* once an operator has retried or discarded it. A *span* is a range of offsets in one
+partition.
 """
 
 from __future__ import annotations
@@ -52,7 +56,7 @@ class _Floor(NamedTuple):
 class _DeadTask(NamedTuple):
     reason: str
     place: RecordPosition
-    classes: tuple[str, ...]
+    classes: tuple[str, ...]  # of its exception
 
 
 class ResultReader:
@@ -94,6 +98,7 @@ class ResultReader:
         self.start, self.stop = self._thread.start, self._thread.stop
 
     def find(self, key: int) -> Found:
+        """Look up a result in memory. The answer has the value, the spans to `fetch`, or the fact that it is gone."""
         with self._lock:
             return self._index.find(key, _now_ms())
 
@@ -112,6 +117,7 @@ class ResultReader:
             self._fetch_lock.release()
 
     def _read_spans(self, topic: TopicSlice, wanted: Mapping[int, Sequence[Span]], deadline: float) -> dict[int, Found]:
+        """Return each key's newest result, or that it is gone. Keys with a span that was not read are omitted."""
         spans = {span for key_spans in wanted.values() for span in key_spans}
         values: dict[int, tuple[int, Found]] = {}  # with timestamps, because the newest result wins
         for span in spans:
@@ -177,6 +183,7 @@ class ResultReader:
             )
 
     def _run(self) -> None:
+        """Set the retention of results, and then index both topics from their beginning until the node stops."""
         if self._retry_until_available(self._ends.read) is None:  # retention is set only once, so wait for Kafka first
             return
         reason = keep_for(self._kafka, self._results_topic, self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000)
@@ -192,6 +199,7 @@ class ResultReader:
             return
         with self._lock:
             self._next_offsets = dict(begins)
+            # If every partition still starts at offset 0, nothing was deleted and no floor is needed.
             self._has_floor = not any(self._only_results(begins).values())
         try:
             while not self._thread.stopping.is_set():
@@ -251,6 +259,7 @@ class ResultReader:
         now_ms = _now_ms()
         with self._lock:
             self._index.expire(now_ms)
+        # The floor can only be found or published once the results that existed at startup are indexed.
         if not all(self._next_offsets.get(place, 0) >= end for place, end in self._only_results(ends).items()):
             return
         if not self._has_floor:

@@ -1,4 +1,4 @@
-"""Reports this node's task counts and run times by handler (shell, because it reads the clock).
+"""Reports this node's task counts and run times by handler.
 
 The components that do the work keep the counts. This module only reads them, every second and on request.
 """
@@ -95,6 +95,7 @@ def _period(begin_ms: int, totals: RunTotals) -> PeriodView:
 
 
 def _times(runs: Histogram, waits: Histogram) -> dict[str, Any]:
+    """Return the fields of a view for the histograms of run times and waiting times."""
     return {
         "run_counts": tuple(runs.counts),
         "run_sum_s": runs.sum_s,

@@ -1,4 +1,8 @@
-"""Deletes old dead-letter records that were retried or discarded, so that Kafka's disks do not fill up."""
+"""Deletes old dead-letter records that were retried or discarded, so that Kafka's disks do not fill up.
+
+Such a record is called *settled*. The ledger is the state that Raft replicates to every node. It has the final outcome
+of each task, by the task's integer key. A *place* is a record's partition and offset.
+"""
 
 from __future__ import annotations
 
@@ -55,9 +59,10 @@ class SettledRecords:
         self._deleter.delete_below(below)
 
     def _is_unsettled(self, record: StoredRecord) -> bool:
+        """Return whether this is a dead record that an operator has yet to retry or discard."""
         one = decode_dead(record.value)
         if not isinstance(one, DeadRecord):
             return False
-        key = is_task(record.key, one)
+        key = is_task(record.key, one)  # the task's key, or 0 if the record is not a task
         is_dead = not key or self._outcome_of(key) in FINAL_FAILURES  # otherwise it ran again and succeeded
         return is_dead and not self._is_settled(key, record.place)

@@ -2,6 +2,9 @@
 
 The key determines the partition, so that partition of each topic is read first, from its committed offset. The others
 follow as time allows, because partitions may have been added and earlier versions moved records between them.
+
+A key is the integer that identifies a task. An *envelope* is a task's decoded record, and a *span* is a range of
+offsets.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ class StoredTasks:
             self._read_lock.release()
 
     def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
+        """Add the records to `found`, and return whether the search finished before the deadline."""
         missing = {encode_key(key): key for key in wanted}
         spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
         expected = {

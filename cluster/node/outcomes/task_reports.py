@@ -17,7 +17,10 @@ OUTPUT_CHARACTERS_MAX = 32 * 1024 * 1024
 
 
 class TaskReports:
-    """`progressed`, `done` and `ended` receive everything that the executor reports, and must not block."""
+    """The progress and output of this node's tasks, by task key.
+
+    `progressed`, `done` and `ended` are callbacks of the executor, which runs the tasks, and must not block.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

@@ -1,4 +1,10 @@
-"""Determines task states from the ledger, this node's tasks in flight and the other nodes' statuses."""
+"""Determines task states from the ledger, this node's tasks in flight and the other nodes' statuses.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. It has a *mark* with the outcome of
+each finished task, by the task's integer key. It also has a *claim* for each task that a node, identified by its
+*session*, has taken to run. First runs of at-least-once tasks have no claim, so only their node knows of them. Delayed
+tasks are looked up in the *delay tiers*, the topics in which they wait.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +40,10 @@ STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, 
 
 
 class NodeTasks:
-    """Answers queries about tasks. Setting `is_stopping` makes `wait` return early."""
+    """Answers queries about tasks. Setting `is_stopping` makes `wait` return early.
+
+    `loss` returns what is known about an earlier ledger that was lost, if there was one.
+    """
 
     def __init__(
         self,
@@ -53,6 +62,7 @@ class NodeTasks:
         self._delays, self._loss = delays, loss
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
+        """Return each key's status. Results that are not in memory are read from Kafka together."""
         deadline = time.monotonic() + timeout_s
         cache = _RequestCache(self._keys, self._name)
         statuses = [self._status(key, cache, with_result, timeout_s) for key in keys]
@@ -98,7 +108,9 @@ class NodeTasks:
                 return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
 
     def _with_result(self, done: TaskStatus, cache: _RequestCache, timeout_s: float) -> TaskStatus:
+        """Add a finished task's result, or note in `cache.spans` where in Kafka it must be read."""
         found = self._results.find(done.key)
+        # Nothing is known: either the task returned None, or the reader has not reached its result yet.
         if found == Found():
             if not self._has_read_results(cache, timeout_s):
                 return done
@@ -110,6 +122,7 @@ class NodeTasks:
         return replace(done, result=value, is_result_gone=found.is_gone)
 
     def _has_read_results(self, cache: _RequestCache, timeout_s: float) -> bool:
+        """Wait, once per call, for the result reader to catch up, and return whether it has."""
         if cache.has_read_results is None:
             cache.has_read_results = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
         return cache.has_read_results
@@ -136,6 +149,7 @@ class NodeTasks:
         return counts, open_keys
 
     def _state(self, claim: Claim, cache: _RequestCache) -> TaskState:
+        """Return the state of a claimed task."""
         node, is_open = cache.session_names(claim.session)
         waiting = TaskStatus(key=claim.key, state=TaskState.WAITING)
         return claimed_status(waiting, claim, is_open=is_open, node=node, why="").state
@@ -168,6 +182,7 @@ class NodeTasks:
         return claimed_status(status, claim, is_open=is_open, node=node, why=why)
 
     def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
+        """Return an unfinished task's status as far as it is known without looking at its claim."""
         if self._flow.is_running(key):
             report = self._reports.progress(key)
             progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
@@ -177,7 +192,7 @@ class NodeTasks:
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
         if (loss := self._loss()) is not None and loss.had_ended(key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
-        is_unknown = key >= self._keys.high_water()
+        is_unknown = key >= self._keys.high_water()  # the key was never issued
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 

@@ -1,6 +1,10 @@
 """Builds this node's reply to a query about waiting or running tasks, from its index and its executor.
 
 The bounds keep a reply below the size limit of a message between nodes.
+
+The *index* is the flow thread's in-memory record of the unfinished tasks in this node's partitions. Waiting tasks are
+reported only by offset, and the asking node reads them from Kafka. The executor knows the running tasks. Legacy topics
+are the task topics of versions 0.1 and 0.2.
 """
 
 from __future__ import annotations
@@ -47,7 +51,11 @@ class LocalTasks:
     def reply(self, query: Query) -> Reply:
         if query.state == WAITING:
             running = [one.key for one in self._executor.longest(RUNNING_MAX) if query.handler in ("", one.handler)]
-            return Reply(self._flow.summary.partitions, self._open_parts(query), running[:RUNNING_KEYS_MAX])
+            return Reply(
+                owned=self._flow.summary.partitions,
+                parts=self._open_parts(query),
+                running_keys=running[:RUNNING_KEYS_MAX],
+            )
         collector = FirstTasks(query, TASKS_BYTES_MAX)
         collector.add(self._running(query))
         return Reply(tasks=collector.page().tasks, stop=collector.stop)
@@ -62,9 +70,13 @@ class LocalTasks:
                 found.append((name, offsets))
         included, is_truncated = found[:PARTITIONS_MAX], len(found) > PARTITIONS_MAX
         count = min(query.limit, OFFSETS_MAX // max(1, len(included)))
-        return [OpenPart(name, list(islice(each, count)), is_truncated or len(each) > count) for name, each in included]
+        return [
+            OpenPart(name, list(islice(each, count)), has_more=is_truncated or len(each) > count)
+            for name, each in included
+        ]
 
     def _running(self, query: Query) -> Iterator[UnfinishedView]:
+        """Describe the matching tasks that are running here. Large arguments are left out."""
         now_ms = time.time_ns() // 1_000_000
         for one in self._executor.longest(RUNNING_MAX):
             place = self._flow.place(one.key)

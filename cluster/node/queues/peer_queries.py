@@ -1,6 +1,9 @@
 """Queries all connected nodes for their tasks, and answers their queries.
 
 A client can therefore list the whole cluster's tasks through any one node.
+
+The messages use the connections of `KeyService`, this node's member of the Raft group. A random number matches each
+reply to its query.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Reads the records of waiting tasks from Kafka, at the offsets that the partition owners have reported."""
+"""Reads the records of waiting tasks from Kafka, at the offsets that the partition owners have reported.
+
+Each `OpenPart` has the reported offsets of one partition. Tasks that are running or finished are left out. `KeyService`
+is this node's access to the ledger, the state that Raft replicates. It has the outcomes of tasks, and a *claim* for
+each task that a node has taken to run.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +64,7 @@ class WaitingTasks:
         if key in running or self._keys.outcome(key) is not None:
             return None
         if claim is not None:
+            # `after` is the last failed attempt. A record from before that failure has been replaced by a retry.
             last_failed = claim.attempt if claim.state is ClaimState.ENDED else claim.after
             if claim.state is ClaimState.IN_DOUBT or envelope.after < last_failed:
                 return None

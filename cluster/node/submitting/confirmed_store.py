@@ -10,6 +10,10 @@ records of a call reach Kafka, a repeated submit of the others finds their posit
 
 These records always use `acks=all`, whatever `--acks` is. If a failover lost the record of a confirmed value, its key
 would never be executed, so the value would stay taken and its successors would wait forever.
+
+A *unique value* is an idempotency key. Tasks that share an *order key* run one at a time, and their list is an *order*.
+A plain *key* is the integer that identifies a task. `KeyService` is this node's access to the ledger, the state that
+Raft replicates.
 """
 
 from __future__ import annotations
@@ -104,19 +108,22 @@ def _bind(keys: KeyService, tasks: Sequence[ToStore], deadline: float) -> tuple[
     unstored: dict[int, ToStore] = {}
     failed_orders: dict[int, Exception] = {}
     for index, one in enumerate(tasks):
+        # Once a task of an order has failed, the later tasks of that order fail too, so that none overtakes it.
         bound = failed_orders.get(one.order) or bindings.get(index)
         if isinstance(bound, Exception):
             answers.append(Stored(one.key, error=f"task {one.key} was not stored: {bound}"))
             failed_orders |= {one.order: bound} if one.order else {}
             continue
         key, is_confirmed = (one.key, False) if bound is None else (bound.key, bound.confirmed)
-        answers.append(Stored(key, key != one.key, key != one.key and not is_confirmed))
+        was_bound = key != one.key
+        answers.append(Stored(key, was_bound=was_bound, was_stored_again=was_bound and not is_confirmed))
         if not is_confirmed:
             unstored.setdefault(key, one)
     return answers, unstored
 
 
 def _pairs(records: Mapping[int, ToStore]) -> list[Pair]:
+    """Return the order and the key of each record that has an order key."""
     return [(one.order, key) for key, one in records.items() if one.order]
 
 

@@ -1,7 +1,9 @@
-"""Reserves blocks of keys in advance, so that submits rarely wait for Raft (shell around `reserve_future`).
+"""Reserves blocks of keys in advance, so that submits rarely wait for Raft.
 
 The next block is requested when half of the current one is used. A crash loses the rest of a block, but no key is
 issued twice.
+
+A key is the integer that identifies a task. `KeyService` reserves ranges of them through Raft.
 """
 
 from __future__ import annotations
@@ -49,6 +51,7 @@ class KeyBlocks:
         return drawn
 
     def _refill(self, wanted: int, timeout_s: float) -> None:
+        """Add a block: the one that was requested in advance, or else a new one of at least `wanted` keys."""
         prefetch, self._prefetch, deadline = self._prefetch, None, time.monotonic() + timeout_s
         if prefetch is not None:
             try:

@@ -1,6 +1,9 @@
 """On the leader, periodically cleans up the ledger's table of tasks with an order key.
 
 `engine/tables/order_upkeep.py` decides which commands to propose.
+
+Tasks that share an order key run one at a time, in the order that this table lists. `KeyService` is this node's access
+to the ledger, the state that Raft replicates.
 """
 
 from __future__ import annotations
@@ -13,6 +16,8 @@ from quorate.consensus import KeyService
 
 
 class OrderKeeper:
+    """Drives `OrderUpkeep`, which starts afresh in each Raft term."""
+
     def __init__(self, keys: KeyService, table: OrderTable) -> None:
         self._keys, self._table = keys, table
         self._term, self._upkeep = 0, OrderUpkeep(table, keys.executed)

@@ -4,6 +4,14 @@ Most calls have one handler, kind and priority, so validation, admission and the
 combination. Tasks with a `unique` value or an order key go through `confirmed_store.py`. Delayed tasks are stored in the
 delay tiers. Until an upgraded cluster has switched to the task topic, tasks are written to the lane topics without a
 header.
+
+A key is the integer that identifies a task. `KeyService` is this node's access to the ledger, the state that Raft
+replicates. It issues the keys, and its *high-water mark* is the lowest key never issued. *Admission* refuses tasks
+while the backlog is too large. A `unique` value is an idempotency key, and tasks that share an *order key* run one at a
+time. A delay tier is a Kafka topic in which every record waits equally long. A lane is a class of tasks with similar
+cost, such as `cpu-short`. A record is a *header*, which names the task's queue, and an *envelope* with the task itself.
+
+Methods that check a task return a `Submitted` with an error to refuse it.
 """
 
 from __future__ import annotations
@@ -79,9 +87,13 @@ class Submits:
     """Validates and stores tasks. Thread-safe.
 
     Args:
+        producer: The producer for large calls, which batches records.
+        prompt_producer: The producer for small calls, which sends without lingering.
         safe_producer: A producer that waits for all replicas.
         guarantee: The cluster's default guarantee.
         lane_for: Returns the current lane of a handler and kind.
+        directory: Returns the handlers of the other nodes.
+        rules: Returns the operators' current rules, such as renames.
         writes_task_log: Returns whether the cluster has switched to the task topic.
         may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
         absent: Returns the handlers that this node's remote workers had before its restart.
@@ -138,14 +150,16 @@ class Submits:
         tasks = self._renamed(tasks)
         routes = self._routes(tasks)
         is_behind = self._is_behind(tasks, timeout_s)
+        # One entry per task: its refusal, or None until it has a result.
         answers = [self._refusal(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
         new_keys = iter(self._draw(keys_needed, max(0.0, deadline - time.monotonic())))
         now = time.time() * 1000
+        # Plain tasks go to `records`, with their positions in `indexes`. The others go to `via_ledger`, by position.
         records: list[tuple[str, bytes, bytes]] = []
         indexes: list[int] = []
         via_ledger: dict[int, ToStore] = {}
-        failed_orders: set[str] = set()
+        failed_orders: set[str] = set()  # after a refusal, later tasks with the same order key are refused too
         for index, (task, route) in enumerate(zip(tasks, routes, strict=True)):
             if answers[index] is not None:
                 failed_orders.add(task.order_key)
@@ -162,9 +176,8 @@ class Submits:
                 failed_orders.add(task.order_key)
                 continue
             if task.unique or task.order_key:
-                unique, until_ms = (
-                    (UNIQUE_VALUE + task.unique, unique_until_ms(task, due_ms)) if task.unique else ("", 0)
-                )
+                unique = UNIQUE_VALUE + task.unique if task.unique else ""
+                until_ms = unique_until_ms(task, due_ms) if task.unique else 0
                 via_ledger[index] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
                 continue
             records.append((topic, encode_key(key), value))
@@ -184,6 +197,7 @@ class Submits:
         return self._with_warnings(tasks, answered)
 
     def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
+        """Add a warning to each task whose handler the nodes have from a different module than the caller."""
         warnings = {
             (handler, module): warning
             for handler, module in set(map(_handler_and_module, tasks))
@@ -197,6 +211,7 @@ class Submits:
         ]
 
     def _modules(self, handler: str) -> set[str]:
+        """Return the modules that define this handler on any node."""
         local = self._handlers.get(handler)
         return {*self._directory().modules.get(handler, ()), *([] if local is None else [local.module])}
 
@@ -243,7 +258,8 @@ class Submits:
             return refusal
         assert isinstance(route, _Route), "else it was refused"
         try:
-            return self._record(task, route, time.time() * 1000)[:2]
+            topic, record, _ = self._record(task, route, time.time() * 1000)
+            return topic, record
         except RecordError as error:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
@@ -255,10 +271,13 @@ class Submits:
         """Return the topic, record and due time (`now` unless delayed) in Unix milliseconds. Raises `RecordError`."""
         due_ms, expires_ms = times_of(task, now)
         header = route.header
+        # A header names the tenant, so the envelope needs it only in a delayed record, which has none. In the lane
+        # topics, the envelope has it if the handler has a per-tenant limit.
         with_tenant = due_ms is not None if header else task.handler in self._rules().tenants
         value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=with_tenant)
         if due_ms is None:
             if header and (task.tenant or expires_ms or task.order_key):
+                # The route's handler, kind, priority and lane, followed by `tenant`, `expires`, `call` and `ordered`.
                 variant = tenant_digest(task.tenant), bool(expires_ms), None, bool(task.order_key)
                 header = header_of(QueueId(*route.queue[:4], *variant))
             return route.topic, header + value, int(now)
@@ -269,6 +288,7 @@ class Submits:
     def _store_via_ledger(
         self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
     ) -> None:
+        """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
         stored = store_bound(self._keys, self._safe_producer, list(records.values()), timeout_s=timeout_s)
         for (index, request), one in zip(records.items(), stored, strict=True):
             if one.is_full:
@@ -316,6 +336,7 @@ class Submits:
         unsure: tuple[str, ...],
         count: int,
     ) -> _Route | Submitted:
+        """Validate and admit `count` tasks of one combination. `unsure` are argument names that resemble options."""
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:
             return refused
@@ -353,18 +374,21 @@ class Submits:
         ]
 
     def _refuse_names(self, handler: str, priority: str) -> Submitted | None:
+        """Refuse an unknown handler or priority."""
         if handler in self._handlers and priority in PRIORITIES:
             return None
         others = self._directory()
         return refuse_names(handler, priority, {*self._handlers, *self._absent(), *others.handlers, *others.absent})
 
     def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
+        """Refuse arguments that do not fit the handler's parameters."""
         local = self._handlers.get(handler)
         versions = {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
         reason = refuse_call(handler, versions, call, unsure)
         return None if reason is None else Submitted(key=0, error=reason, code="invalid")
 
     def _refusal(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:
+        """Return why this task is refused, because of its route, its options or its key, or None."""
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
         if task.order_key and not route.header:

@@ -3,6 +3,10 @@
 Results show which tasks are done, the dead-letter topic which are dead, and the history adds tasks that returned
 nothing, were cancelled or expired. The first mark of a key is final, so the order of the sources is their priority: a
 task can have a dead record and still have succeeded later. Each step can be repeated, and by several nodes at once.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. It issues the integer *keys* that
+identify tasks, and a *mark* there records a task's outcome. Its order table lists the tasks that must run one after
+another.
 """
 
 from __future__ import annotations
@@ -56,14 +60,19 @@ class LedgerRebuild:
         return max(in_history, newest_key(self._kafka, topics, timeout_s=KAFKA_TIMEOUT_S))
 
     def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
-        """Skip all old keys, and mark those whose outcome Kafka knows. `unique_since_ms` is as in `Owner`."""
+        """Skip all old keys, and mark those whose outcome Kafka knows.
+
+        History from before `unique_since_ms` is ignored, because its keys may have been reused since.
+        """
+        # Reserve every key that Kafka has seen, so that none is issued again.
         below = self.newest_key() + 1
-        while (missing := below - self._keys.high_water()) > 0:
-            self._keys.reserve(min(RESERVE_KEYS, missing))
+        while (unreserved := below - self._keys.high_water()) > 0:
+            self._keys.reserve(min(RESERVE_KEYS, unreserved))
+        # The table lists unconfirmed submits as negative keys.
         ordered = [(order, key) for order, listed in self._orders.items() for key in listed if key > 0]
         queued = self._queued()
         # A restored ledger lists tasks that have finished since, which would hold back their successors forever.
-        finished = (pair for pair in ordered if pair[1] not in queued)
+        finished = ((order, key) for order, key in ordered if key not in queued)
         while pairs := list(islice(finished, PAIRS_MAX)):
             self._keys.command(remove(pairs))
         ended = {outcome: BitMap64() for outcome in Outcome}  # DONE comes first, and CANCELLED after DEAD
@@ -114,6 +123,7 @@ def covering_ranges(keys: Sequence[int] | BitMap64, ranges_max: int) -> tuple[in
     """Return at most `ranges_max` ranges, as `first, stop, ...`, that cover the ascending `keys` most tightly."""
     if not keys:
         return ()
+    # Leave out only the widest gaps between keys.
     gaps = ((left + 1, right) for left, right in pairwise(keys) if right > left + 1)
     widest = sorted(nlargest(ranges_max - 1, gaps, key=lambda gap: gap[1] - gap[0]))
     return (min(keys), *(bound for gap in widest for bound in gap), max(keys) + 1)

@@ -1,6 +1,9 @@
 """Predicts whether a node would refuse to start because its Kafka topics belong to another cluster.
 
 This is the read-only version of the check in `topics_owner.py`, for a node that is not running.
+
+The *owner* is the cluster whose identity is recorded in the owner topic. A cluster keeps its own identity in its
+*ledger*, the state that Raft replicates, which is read here from the node's data directory.
 """
 
 from __future__ import annotations
@@ -25,8 +28,10 @@ def why_refused(settings: NodeSettings) -> str:
         if len(members) > 1 and (owner is None or not owner.nodes or not members.isdisjoint(owner.nodes)):
             return ""
     elif owner is None:
+        # This ledger has been used for tasks, so topics without an owner may well be its own.
         if has_issued_keys(ledger.high_water):
             return ""
+    # The identity is stored in the expiry field of a ledger entry.
     elif (identity := ledger.binding(IDENTITY)) is not None and f"{identity.until_ms:x}" == owner.cluster:
         return ""
     if owner is None and not topic.were_used():

@@ -2,6 +2,9 @@
 
 Every node checks the topics' settings once. The leader also keeps the owner record current, counts the delayed tasks
 and deletes old dead-letter records.
+
+The leader is the Raft leader, as `KeyService` reports it. The *owner record* says which cluster and nodes use the
+topics. The *delay tiers* are the topics in which delayed tasks wait.
 """
 
 from __future__ import annotations

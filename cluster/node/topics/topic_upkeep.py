@@ -63,6 +63,7 @@ def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:
 
 
 def _repair(settings: NodeSettings, *, dry_run: bool) -> int:
+    """Apply the wanted settings to all topics, and return their lowest replication factor."""
     kafka, prefix = settings.kafka_access, settings.prefix
     others = [history_topic(prefix), owner_topic(prefix), *legacy_topics(prefix)]
     return repair_topics(kafka, keyed_topics(prefix), if_present=others, acks=settings.acks, dry_run=dry_run)

@@ -4,6 +4,11 @@ A cluster has an identity in its ledger, and records it in the owner topic with 
 identity is recorded there, either two clusters were given the same prefix or this cluster has lost its ledger.
 `engine/members/takeover.py` decides which. In the first case the node exits. In the second it rebuilds the ledger
 (`ledger_rebuild.py`) and only then records the new owner, so an interrupted takeover starts again.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. It issues the integer *keys* that
+identify tasks, and a *barrier* waits until the local replica has all earlier changes. A *binding* there ties a string
+to a key until an expiry time, and the first one wins. The identity is stored as the expiry time of such a binding: a
+random number so large that it never expires.
 """
 
 from __future__ import annotations
@@ -97,7 +102,9 @@ class TopicsOwner:
         self._on_confirmed()
         if self._repeat(self._has_caught_up, RETRY_S):
             bound = self._keys.binding(LOST)
-            self._on_readable(max(0 if bound is None else bound.key + 1, 0 if self.loss is None else self.loss.below))
+            below_by_ledger = 0 if bound is None else bound.key + 1
+            below_by_record = 0 if self.loss is None else self.loss.below
+            self._on_readable(max(below_by_ledger, below_by_record))
             self.is_confirmed.set()
 
     def update(self) -> None:
@@ -132,6 +139,7 @@ class TopicsOwner:
             self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
         cluster = self._local_identity() or self._agreed_identity()
+        # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
             self._write(cluster, self._settings.name, _now_ms(), None)
             owner = self._topic.read()
@@ -171,6 +179,7 @@ class TopicsOwner:
             return False
         if not has_issued_keys(self._keys.high_water()):
             return True
+        # A key in Kafka that this ledger has never issued must come from another one.
         newest = self._rebuild.newest_key()
         self._keys.barrier()
         return newest >= self._keys.high_water()
@@ -193,11 +202,12 @@ class TopicsOwner:
         )
         self.is_rebuilding = True
         loss = self._rebuild.run(_now_ms(), 0 if owner is None else owner.unique_since_ms)
-        if loss.below > 1:
+        if loss.below > 1:  # Kafka had at least one key
             self._keys.confirm(LOST, self._keys.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
         self._write(cluster, settings.name, loss.at_ms, owner, loss)
 
     def _follow_membership(self) -> None:
+        """On the leader, record the current nodes, and add partitions if there are more voters."""
         if self._may_use_owner_topic:
             self._record_nodes()
         # A replacement adds one voter for a while, and Kafka could never remove partitions that were added for it.
@@ -208,6 +218,7 @@ class TopicsOwner:
             self._partitions = wanted
 
     def _record_nodes(self) -> None:
+        """On the leader, rewrite the owner record if its nodes are outdated. Raises `ForeignTopics`."""
         nodes = self._keys.nodes()
         if self._keys.leader() != self._settings.listen:
             self._recorded_nodes = []
@@ -224,7 +235,10 @@ class TopicsOwner:
     def _write(
         self, cluster: str, node: str, at_ms: int, previous: Owner | None, loss: LedgerLoss | None = None
     ) -> None:
-        """Append an owner record. Only reading the topic again shows whether it counts."""
+        """Append an owner record. Only reading the topic again shows whether it counts.
+
+        A record names the offset (`place`) of its predecessor, and counts only if no other record did so first.
+        """
         offset, host = NOBODY if previous is None else previous.place, host_of(self._keys.members())
         record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
