@@ -33,6 +33,7 @@ class WatchedThread:
         self.is_alive = self._thread.is_alive
 
     def stop(self, timeout_s: float = STOP_S) -> None:
+        """Set `stopping`, and wait up to `timeout_s` for the thread to end."""
         self.stopping.set()
         if self._thread.is_alive():
             self._thread.join(timeout_s)
@@ -51,7 +52,7 @@ class OnDemandThread:
         self._name, self._run, self._failed = name, run, failed
         self.stopping, self._lock = threading.Event(), threading.Lock()
         self._thread: WatchedThread | None = None
-        self._is_wanted = False
+        self._is_wanted = False  # whether `start` was called since `run` last began
 
     def start(self) -> None:
         """Call `run` soon, or once more if it is running now. Any thread may call this, any number of times."""

@@ -1,5 +1,8 @@
 """A Raft group that issues unique keys, grants claims on them and records which were executed.
 
+A *key* is an integer that identifies a piece of work, and a *claim* is the exclusive right to do that work. The
+replicated state is called the *ledger*, and applications can add their own tables to it.
+
 Start with `KeyService`. The package is independent of tasks and Kafka. Names are imported lazily, so using a ledger
 table loads neither the Raft library nor `cryptography`, and does not require Linux.
 """
@@ -135,7 +138,7 @@ def __getattr__(name: str) -> Any:
     return value
 
 
-if __name__ == "consensus":  # a checkout's folder, found by its old name
+if __name__ == "consensus":  # imported from a checkout under its old top-level name: redirect to this package
     from quorate.old_names import stand_in
 
     stand_in(__name__)

@@ -2,6 +2,9 @@
 
 Calls share Raft entries, so a value that cannot be encoded would otherwise fail other callers' calls too. Each function
 returns the value in the form that the ledger needs, or raises `InvalidArgument`.
+
+`KeyService` is the API of the *ledger*, the Raft-replicated record of work items, which have integer *keys*. The
+parameter `name` is the argument's name in the error message.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ def text(name: str, value: str) -> str:
 
 
 def member(name: str, kind: type[Member], value: object) -> Member:
+    """Return the member of the enum `kind` that `value` is or names."""
     try:
         return kind(value)
     except ValueError:
@@ -57,7 +61,7 @@ def member(name: str, kind: type[Member], value: object) -> Member:
 
 def timeout(timeout_s: float) -> float:
     """Return the timeout limited to what a lock can wait for. A negative timeout has already expired."""
-    if not isinstance(timeout_s, (float, int)) or timeout_s != timeout_s:
+    if not isinstance(timeout_s, (float, int)) or timeout_s != timeout_s:  # NaN differs from itself
         reject("timeout_s", "a number of seconds", timeout_s)
     return timeout_s if 0 <= timeout_s <= TIMEOUT_MAX_S else min(max(timeout_s, 0.0), TIMEOUT_MAX_S)
 
@@ -72,6 +76,7 @@ def sequence(name: str, values: Iterable[Any]) -> Sequence[Any]:
 
 
 def keys(values: Iterable[int]) -> Sequence[int]:
+    """Return a sequence of integer keys. Items are checked individually only if some are not plain `int`."""
     checked = sequence("keys", values)
     if not isinstance(checked, range) and set(map(type, checked)) != {int}:
         for key in checked:
@@ -80,7 +85,9 @@ def keys(values: Iterable[int]) -> Sequence[int]:
 
 
 def pairs(values: Iterable[Any]) -> Sequence[tuple[int, int]]:
+    """Return a sequence of `(key, attempt)` tuples."""
     checked = sequence("pairs", values)
+    # Fast path: the items are already tuples of two plain integers.
     are_tuples = set(map(type, checked)) == {tuple} and set(map(len, checked)) == {2}
     if are_tuples and set(map(type, chain.from_iterable(checked))) == {int}:
         return checked
@@ -93,6 +100,7 @@ def pairs(values: Iterable[Any]) -> Sequence[tuple[int, int]]:
 
 
 def keys_or_pairs(values: Iterable[Any]) -> Sequence[Any]:
+    """Validate the values as `pairs` if the first item is a pair, otherwise as `keys`."""
     checked = sequence("keys", values)
     return pairs(checked) if checked and isinstance(checked[0], (tuple, list)) else keys(checked)
 

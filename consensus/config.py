@@ -1,4 +1,8 @@
-"""The validated settings of a ledger node."""
+"""The validated settings of a ledger node.
+
+The *ledger* is the state that the Raft group replicates. Each node holds a *session* in it, which it must renew within
+a *lease*. *Marks* are the entries that record work as executed.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,7 @@ class LedgerConfig:
             )
         if not 1 <= self.snapshot_chunk_bytes <= 512 * 1024:
             raise Refused(f"snapshot_chunk_bytes must be between 1 and 524288, got {self.snapshot_chunk_bytes}")
-        if self.lease_s < 4 * self.election_max_s / 2 or self.snapshot_every_s <= 0 or self.kept_entries < 1:
+        if self.lease_s < 2 * self.election_max_s or self.snapshot_every_s <= 0 or self.kept_entries < 1:
             raise Refused(
                 f"lease_s must be at least {2 * self.election_max_s:g} to outlast an election, and "
                 f"snapshot_every_s and kept_entries must be positive; got {self.lease_s:g}, "

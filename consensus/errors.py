@@ -1,4 +1,7 @@
-"""The exceptions of the key service. A refused call had no effect; a call with an unknown outcome may have had one."""
+"""The exceptions of the key service. A refused call had no effect; a call with an unknown outcome may have had one.
+
+`KeyService` is the API of the *ledger*, the Raft-replicated state that issues task keys (IDs) and records outcomes.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """The replicated calls of `KeyService`, each in three forms: `claim`, `aclaim` and `claim_future`.
 
 The blocking form carries the full docstring. `operations.py` turns each call into a ledger command.
+
+The *ledger* is the state that Raft replicates. It issues *keys*, integers that identify pieces of work. A node *claims*
+a key to get the exclusive right to run it, and *marks* it as executed afterwards. Claims belong to the node's
+*session*, which ends if the node does not renew its lease.
 """
 
 from __future__ import annotations
@@ -31,7 +35,11 @@ TIMEOUT_S = 5.0
 
 
 class KeyCalls:
-    """Base of `KeyService`, which sets `_calls`."""
+    """Base of `KeyService`, which sets `_calls`.
+
+    `_calls.ask` proposes an operation and waits for its answer, and `_calls.start` returns a future instead. The `_all`
+    variants take several operations and join their answers.
+    """
 
     _calls: LedgerCalls
 
@@ -463,4 +471,5 @@ def _execute_parts(
 
 
 def _split_keys(keys: Sequence[Key]) -> list[Sequence[Key]]:
+    """Split the keys into parts that each fit in one operation."""
     return [keys[start : start + OPERATION_KEYS_MAX] for start in range(0, len(keys), OPERATION_KEYS_MAX)]

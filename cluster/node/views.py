@@ -1,4 +1,9 @@
-"""Builds the status reports ("views") that the API returns about this node and the cluster."""
+"""Builds the status reports ("views") that the API returns about this node and the cluster.
+
+The data comes from the *ledger* (the state that Raft replicates), the *executor* (which runs tasks in worker processes,
+its runners) and the *index* (this node's in-memory list of the unfinished tasks in its Kafka partitions). A *lane* is a
+class of tasks with similar cost, and a *label* is the lane that a node has measured for a handler.
+"""
 
 from __future__ import annotations
 
@@ -40,10 +45,11 @@ from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorStatistics
 
 RUNNING_MAX = 20  # running tasks that are listed individually
-REASONS_MAX = 500
-IDLE_S = 0.001  # per delayed or parked task: negligible work, but not zero
+REASONS_MAX = 500  # scheduling decisions that are listed
+# The work that is reported per delayed or parked (for example, paused) task: negligible, but not zero.
+IDLE_S = 0.001
 LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
-BROKEN_STATES = ("failed", "refused")  # states of sources
+BROKEN_STATES = ("failed", "refused")  # of handler sources, such as modules and plugins
 View = TypeVar("View")
 
 
@@ -55,7 +61,22 @@ class Counted(Protocol):
 
 
 class NodeViews:
-    """Builds the views. `why_not_ready` returns "" if the node is ready, and `summary` describes its index."""
+    """Builds the views.
+
+    Args:
+        settings: The node's settings.
+        keys: The ledger.
+        executor: The node's executor.
+        submits: Accepts submits, and knows the cluster's backlog.
+        limits: Returns the limits, pauses and drains that operators have set.
+        labels: The labels of all nodes.
+        why_not_ready: Returns why the node is not ready, or "" if it is.
+        counted: The parts whose counters are reported.
+        summary: Returns a snapshot of the index.
+        lane_for: Returns the lane of a handler and task kind.
+        drain: Tracks how far this node has been drained.
+        loss: Returns the record of a lost ledger that the current one replaced, if any.
+    """
 
     def __init__(
         self,
@@ -73,17 +94,18 @@ class NodeViews:
         drain: Drain,
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
-        self._settings, self._keys, self._executor = settings, keys, executor
+        self._settings, self._ledger, self._executor = settings, keys, executor
         self._submits, self._why_not_ready = submits, why_not_ready
         self._limits, self._labels, self._counted = limits, labels, counted
         self._summary, self._lane_for, self._drain = summary, lane_for, drain
-        self._loss, self._started_s = loss, time.monotonic()
+        self._loss, self._started_at = loss, time.monotonic()
 
     def node(self) -> NodeView:
-        ledger = self._keys.statistics()
+        """Describe this node: its readiness, Raft state, lanes, peers and counters."""
+        ledger = self._ledger.statistics()
         executor = self._executor.statistics()
-        statuses = {peer: decode_news(status) for peer, (_, status) in self._keys.peer_status().items()}
-        settings, ends = self._settings, self._keys.certificate_ends
+        statuses = {peer: decode_news(status) for peer, (_, status) in self._ledger.peer_status().items()}
+        settings, certificate_expiry = self._settings, self._ledger.certificate_ends
         ledger_reason = "it is not connected to a leader" if ledger.leader is None else "it has no open ledger session"
         why_not_ready = self._why_not_ready() or ("" if ledger.ready else ledger_reason)
         return NodeView(
@@ -112,7 +134,7 @@ class NodeViews:
             ),
             counters={
                 **{name: count for part in self._counted for name, count in part.counters.items()},
-                "uptime_s": int(time.monotonic() - self._started_s),
+                "uptime_s": int(time.monotonic() - self._started_at),
                 "index_bytes": self._summary().index_bytes,
                 "cached_bytes": self._summary().cached_bytes,
                 "in_doubt": ledger.in_doubt_count,
@@ -121,12 +143,13 @@ class NodeViews:
                 "ledger_flushes": ledger.flush_count,
                 "ledger_flush_us": int(ledger.flush_s * 1_000_000),
             },
-            certificate_ends=None if ends is None else ends.isoformat(),
+            certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
             drain=self._drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
         )
 
     def _recent_loss_ms(self) -> int:
+        """Return when a lost ledger was replaced, or 0 unless that was within `LOSS_REPORTED_S`."""
         loss = self._loss()
         return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
 
@@ -134,17 +157,18 @@ class NodeViews:
         """Inspect this node's machine. `sources` are its handler sources."""
         return inspect_machine(
             self._settings,
-            nodes=len(self._keys.members()),
-            certificate_ends=self._keys.certificate_ends,
+            nodes=len(self._ledger.members()),
+            certificate_ends=self._ledger.certificate_ends,
             sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN_STATES],
             timeout_s=timeout_s,
             is_running=True,
         )
 
     def members(self) -> list[MemberView]:
-        ledger, drained = self._keys.statistics(), drained_nodes(self._limits())
-        # A removed node's session stays open for a few seconds after it has gone, so filter by connection.
-        connected = self._keys.linked() | {ledger.node}
+        """List the voters (`ledger.members`) and the connected non-voting nodes."""
+        ledger, drained = self._ledger.statistics(), drained_nodes(self._limits())
+        # The ledger still lists a removed node for a few seconds, so show non-voting nodes only while connected.
+        connected = self._ledger.linked() | {ledger.node}
         return [
             MemberView(
                 node=node,
@@ -153,11 +177,12 @@ class NodeViews:
                 without_vote=node not in ledger.members,
                 drained=node in drained,
             )
-            for node in self._keys.nodes()
+            for node in self._ledger.nodes()
             if node in ledger.members or node in connected
         ]
 
     def lanes(self, *, with_reasons: bool) -> LanesView:
+        """Describe this node's lanes and the cluster's backlog. `with_reasons` adds recent scheduling decisions."""
         executor = self._executor.statistics()
         paused = self._limits().paused_lanes()
         backlogs = [(lane, self._submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
@@ -181,10 +206,17 @@ class NodeViews:
         )
 
     def labels(self) -> list[LabelView]:
+        """List every node's labels. `routes` is true for those that name the lane that the cluster uses."""
         rows = self._labels.rows
-        stored = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
+        routed = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
         return [
-            _view(LabelView, label, node=key.node, lane=label.lane.value, routes=label.lane is stored[key[:2]])
+            _view(
+                LabelView,
+                label,
+                node=key.node,
+                lane=label.lane.value,
+                routes=label.lane is routed[key.handler, key.kind],
+            )
             for key, label in sorted(rows.items())
         ]
 
@@ -194,23 +226,25 @@ class NodeViews:
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
         """Describe each lane. A task waits in this node's index, or briefly in its executor."""
         paused = self._limits().paused_handlers()
-        missing = self._submits.cluster_backlog().missing
+        undeployed = self._submits.cluster_backlog().missing  # handlers that no node has
         counts = [
             (self._lane_for(one.handler, one.kind), one)
             for one in self._summary().counts
-            if one.waiting and one.handler not in paused and one.handler not in missing
+            if one.waiting and one.handler not in paused and one.handler not in undeployed
         ]
         views = []
         for lane, local in executor.lanes.items():
             indexed = [one for task_lane, one in counts if task_lane == lane]
-            queued_ms = local.waits_since_s and (local.waits_since_s + time.time() - time.monotonic()) * 1000
-            since_ms = min(filter(None, [int(queued_ms), *(one.since_ms for one in indexed)]), default=0)
+            # Find when the oldest task began to wait. The executor's time is monotonic, and 0 means that none waits.
+            executor_since_ms = local.waits_since_s and (local.waits_since_s + time.time() - time.monotonic()) * 1000
+            wait_starts_ms = [int(executor_since_ms), *(one.since_ms for one in indexed)]
+            since_ms = min(filter(None, wait_starts_ms), default=0)
             waiting = local.queued + sum(one.waiting for one in indexed)
             views.append(_view(LaneView, local, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
         return tuple(views)
 
     def _reasons(self) -> tuple[ReasonView, ...]:
-        """Return the executor's recent reasons, with their monotonic times converted to wall-clock time."""
+        """Return the executor's recent scheduling decisions, with monotonic times converted to wall-clock time."""
         offset_s = time.time() - time.monotonic()
         return tuple(
             _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))

@@ -1,4 +1,4 @@
-"""One interface to the database connections of different libraries.
+"""One interface to the database connections of different libraries, for the transactional outbox.
 
 DB-API connections (sqlite3, psycopg), SQLAlchemy's Session and Connection, and `django.db.connection` differ in how
 they execute statements and start transactions. The adapters import none of these libraries, because the caller already
@@ -79,9 +79,8 @@ def connector(url: str) -> Callable[[], Any]:
                 import psycopg
             except ImportError:
                 raise SettingsError("the PostgreSQL driver is missing: pip install 'psycopg[binary]'") from None
-            converted = libpq_url(
-                rest, {get_default.keyword.decode() for get_default in psycopg.pq.Conninfo.get_defaults()}
-            )
+            known_parameters = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
+            converted = libpq_url(rest, known_parameters)
             # No prepared statements: a pooler such as PgBouncer may use another connection for the next transaction.
             return lambda: psycopg.connect(
                 converted, connect_timeout=CONNECT_S, tcp_user_timeout=TCP_TIMEOUT_MS, prepare_threshold=None
@@ -128,6 +127,8 @@ class _Cursors:
 
 
 class _DbApi(_Cursors):
+    """The adapter for a sqlite3 or psycopg connection."""
+
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         self.is_sqlite = is_sqlite(connection)
@@ -140,6 +141,8 @@ class _DbApi(_Cursors):
 
 
 class _Django(_Cursors):
+    """The adapter for `django.db.connection`, which takes `%(name)s` placeholders even for SQLite."""
+
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         self.is_sqlite = connection.vendor == "sqlite"
@@ -152,6 +155,8 @@ class _Django(_Cursors):
 
 
 class _SqlAlchemy:
+    """The adapter for a SQLAlchemy Session or Connection."""
+
     def __init__(self, session_or_connection: Any) -> None:
         self._wrapped = session_or_connection
         self.is_sqlite = self._connection().dialect.name == "sqlite"
@@ -179,7 +184,8 @@ class _SqlAlchemy:
         connection = self._connection()
         if not connection.dialect.is_async:
             return call()
-        # This is `run_sync`, which runs in the event loop's thread. `run_async` suspends it while it awaits.
+        # The caller is inside SQLAlchemy's `run_sync`, on the event loop's thread. `run_async` suspends the caller, so
+        # the loop keeps running while another thread makes the call.
         result: T = connection.connection.dbapi_connection.run_async(lambda _: asyncio.to_thread(call))
         return result
 

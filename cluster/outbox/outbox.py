@@ -1,4 +1,8 @@
-"""`Outbox`: submit tasks inside the application's own database transaction."""
+"""`Outbox`: submit tasks inside the application's own database transaction.
+
+A task's *key* is its integer ID, which the cluster issues. A row is normally written with a key that the client has
+reserved. If none is available in time, the relay (`relay.py`) assigns one before it submits the task.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted
 from quorate.executor import Context
 
 NO_KEYS_FOR_S = 5.0  # after a failed key reservation, transactions skip reserving for this long
-REFUSED_MAX = 1000
+REFUSED_MAX = 1000  # rows that `Outbox.refused` returns
 
 _log = logging.getLogger(__name__)
 
@@ -227,6 +231,7 @@ class Outbox:
             database_of(connection).execute(self._table.delete, deletions)
 
     def _write(self, connection: Any, tasks: Sequence[NewTask]) -> list[int] | None:
+        """Insert the tasks inside a tracing span, and return their keys as `_insert` does."""
         with traced_submit(tasks, lambda: {"quorate.outbox": self._table.name}) as traced:
             keys = self._insert(connection, traced.tasks)
             if keys is not None and len(keys) == 1:
@@ -234,13 +239,15 @@ class Outbox:
         return keys
 
     def _insert(self, connection: Any, tasks: Sequence[NewTask]) -> list[int] | None:
+        """Insert one row per task. Return the keys, or None if the rows were written without new keys."""
         now_ms, random_bits = time.time() * 1000, secrets.randbits(48)
         database = database_of(connection)
+        # Tasks that share an order key run in the order of their row IDs, so new IDs must follow the newest one.
         is_ordered = any(task.order_key for task in tasks)
-        newest = (database.execute(self._table.newest, {})[0][0] or "") if is_ordered else ""
+        newest_id = (database.execute(self._table.newest, {})[0][0] or "") if is_ordered else ""
         # Validate all tasks before anything is written.
         rows = [
-            row_values(task, now_ms=now_ms, index=index, random_bits=random_bits, after=newest)
+            row_values(task, now_ms=now_ms, index=index, random_bits=random_bits, after=newest_id)
             for index, task in enumerate(tasks)
         ]
         if not database.is_in_transaction():
@@ -250,7 +257,8 @@ class Outbox:
             )
         if not rows:
             return []
-        has_keys = database.wait_for(partial(self._assign_keys, [row for row in rows if not row["task_key"]]))
+        without_key = [row for row in rows if not row["task_key"]]
+        has_keys = database.wait_for(partial(self._assign_keys, without_key))
         database.execute(self._table.insert, rows)
         return [row["task_key"] for row in rows] if has_keys else None
 

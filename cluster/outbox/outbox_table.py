@@ -1,11 +1,12 @@
 """The outbox table: its SQL, the conversion between tasks and rows, and the retry policy.
 
-A row is written in the application's transaction and deleted once the cluster has stored its task. The key is saved
-before the task is submitted, so a relay that dies in between causes no second task. Times are wall-clock times and are
-fixed when the row is written, so a delay counts from the submit, however late the relay runs.
+A row is written in the application's transaction. A *relay* (`relay.py`) submits its task, and deletes the row once the
+cluster has stored the task. The task's key (its ID) is saved before the submit, so if the relay dies before the delete,
+the repeated submit is the same task. Times are wall-clock times and are fixed when the row is written, so a delay
+counts from then, however late the relay runs.
 
 `try_ms` is when a relay may take the row: 0 means immediately, and NULL means that the cluster has refused the task too
-often. Its index keeps such rows from slowing down the others.
+often. The index on `try_ms` keeps such rows from slowing down the others.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from quorate.cluster.values.timing import times_of
 
 TABLE = "quorate_outbox"
 FORMAT = 1  # the row format; increase it if an older relay would misread new rows
-ROUND_BYTES_MAX = 16_000_000  # the arguments that a relay holds in memory
+ROUND_BYTES_MAX = 16_000_000  # bytes of task arguments that a relay takes in one batch
 RETRY_MS = 1000  # retry delay while the cluster is unavailable; other rows go first meanwhile
 # Applications are often deployed before their handlers, so a refused task may be accepted later. It is retried after 1,
 # 2, 4, ... seconds, for 17 minutes in total.
@@ -37,8 +38,9 @@ NEWER_FORMAT_RETRY_MS = 60_000  # retry delay for rows from a newer version, whi
 
 LOCKED = " FOR UPDATE SKIP LOCKED"  # appended to `select_sizes` and `select_due` if the database has row locks
 
-ORDER_KEY_PATTERN = '%"order_key":%'  # the pattern of `ordered`
+ORDER_KEY_PATTERN = '%"order_key":%'  # for `OutboxTable.ordered`: matches the options of tasks with an order key
 
+# These options are stored as the absolute times `at_ms` and `expires_ms`. Others are stored only if not at default.
 _TIMES = ("delay_s", "at_ms", "expires_s")
 _DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIMES}
 _EXTRAS = {"at_ms", "unsure", "trace", "metadata"}  # the other fields of `NewTask` that are stored among the options
@@ -139,9 +141,9 @@ class RowUpdate(NamedTuple):
 def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, after: str = "") -> dict[str, Any]:
     """Return the parameters of `OutboxTable.insert`.
 
-    `index` is the task's position in its call, and `random_bits` has 48 bits per call. The row's ID sorts after the
-    ID `after`, even if another machine with a faster clock wrote that. Raises `Refused` for errors that can be detected
-    without a node, while the caller can still handle them.
+    The row's ID consists of the time, `index` (the task's position in its call) and `random_bits` (48 bits, drawn once
+    per call). It sorts after the ID `after`, even if a machine with a faster clock wrote that. Raises `Refused` for
+    errors that can be detected without a node, while the caller can still handle them.
     """
     if task.priority not in PRIORITIES:
         raise Refused(f"priority {task.priority!r}: use one of {', '.join(PRIORITIES)}")
@@ -159,9 +161,11 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
         options["at_ms"] = due_ms
     if expires_ms:
         options["expires_ms"] = expires_ms
+    # An ID starts with the time in microseconds, as 14 hex digits, so that IDs sort in submit order.
+    after_us = int(after[:14] or "0", 16)
+    time_us = max(int(now_ms * 1000), after_us + 1)
     return {
-        # Starts with the time in microseconds, so that IDs sort in submit order.
-        "id": f"{max(int(now_ms * 1000), int(after[:14] or '0', 16) + 1):014x}{index:06x}{random_bits:012x}",
+        "id": f"{time_us:014x}{index:06x}{random_bits:012x}",
         "format": FORMAT,
         "task_key": task.key or None,
         "handler": task.handler,
@@ -182,6 +186,7 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
             int(now_ms) + NEWER_FORMAT_RETRY_MS, row.refusals, "written by a newer version: upgrade the relay"
         )
     if expires_ms:  # an expired task is submitted too, so that the cluster records it as expired
+        # `expires_s` counts from the submit or a later due time, and must be positive because 0 means no expiry.
         left_ms = expires_ms - max(now_ms, options.get("at_ms", 0))
         options["expires_s"] = max(left_ms, 0.001) / 1000
     return NewTask(handler=row.handler, arguments=row.arguments, key=row.task_key or 0, **options)
@@ -197,7 +202,9 @@ def update_after_submit(answer: Submitted, refusals: int, now_ms: float) -> RowU
     """Return the row's new values after a failed submit, or None if the task is stored and the row can be deleted."""
     if answer.error is None:
         return None
-    match "unavailable" if answer.error == BEHIND_FAILURE else answer.code:  # only the earlier row was refused
+    # `BEHIND_FAILURE` means that an earlier task with the same order key failed. That is no refusal of this task.
+    code = "unavailable" if answer.error == BEHIND_FAILURE else answer.code
+    match code:
         case "unavailable":
             return RowUpdate(int(now_ms) + RETRY_MS, refusals, answer.error)
         case "resource-exhausted":

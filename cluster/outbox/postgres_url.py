@@ -35,18 +35,18 @@ def libpq_url(rest: str, known: Collection[str]) -> str:
     """
     parts = _PARTS.fullmatch(rest)
     assert parts is not None
+    location, query = parts.groups()
     parameters: list[str] = []
-    for parameter in filter(None, parts[2].split("&")):
+    for parameter in filter(None, query.split("&")):
         name, _, value = map(unquote, parameter.partition("="))
         if name == "ssl":
             if value.lower() not in _SSL_MODES:
                 raise SettingsError(f"the database URL has an invalid value for ssl: use {', '.join(_SSL_MODES)}")
-            parameters.insert(
-                0, f"sslmode={_SSL_MODES[value.lower()]}"
-            )  # first, so that an explicit sslmode overrides it
+            # It goes first, so that an explicit sslmode overrides it.
+            parameters.insert(0, f"sslmode={_SSL_MODES[value.lower()]}")
         elif name in known or name == "requiressl":
             parameters.append(parameter)
         elif name not in _IGNORED and (name, value) != ("schema", "public"):
             hint = "remove it and pass --table SCHEMA.TABLE" if name == "schema" else "remove it or use libpq's name"
             raise SettingsError(f"the database URL has the unsupported parameter {name[:40]!r}: {hint}")
-    return f"postgresql://{parts[1]}{'?' if parameters else ''}{'&'.join(parameters)}"
+    return f"postgresql://{location}{'?' if parameters else ''}{'&'.join(parameters)}"

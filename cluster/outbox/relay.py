@@ -5,6 +5,9 @@ die at any step: a remaining row is submitted again with the same key and is the
 reason, several relays may share a table. In PostgreSQL, a round locks its rows and other relays skip them. SQLite has a
 single lock for all writers, so no lock is held there during calls to the cluster.
 
+A task's *key* is its ID in the cluster. Its optional *order key* is unrelated: tasks that share one must be submitted
+in the order of their rows.
+
 Database and cluster outages are logged when they start and when they end, and the relay keeps retrying.
 """
 
@@ -103,6 +106,7 @@ class Relay:
             _close(database)
 
     def _run(self) -> None:
+        """Run rounds until the relay is stopped, reconnecting after any error."""
         stopping = self._thread.stopping
         database: Database | None = None
         pause_s = 0.0
@@ -140,6 +144,7 @@ class Relay:
         return 0.0 if deletions else POLL_S
 
     def _take(self, database: Database) -> list[OutboxRow]:
+        """Return the next rows that are due, as many as fit in a round. In PostgreSQL they are now locked."""
         locked = "" if database.is_sqlite else LOCKED
         now_ms = int(time.time() * 1000)
         lengths = database.execute(self._table.select_sizes + locked, {"now_ms": now_ms, "count": ROWS_MAX})
@@ -172,6 +177,7 @@ class Relay:
         now_ms = time.time() * 1000
         converted = [(row, task_of(row, now_ms)) for row in sorted(rows, key=lambda row: row.id)]
         updates = {row.id: task for row, task in converted if isinstance(task, RowUpdate)}
+        # Postpone the rows that would overtake an earlier row with the same order key that is not in this batch.
         if ordered := {row.id: row for row, task in converted if isinstance(task, NewTask) and task.order_key}:
             updates |= postponed(ordered, self._ordered_before(database, max(ordered)), int(now_ms))
             if database.is_sqlite:
@@ -185,10 +191,11 @@ class Relay:
         return updates
 
     def _ordered_before(self, database: Database, before: str) -> Iterator[OrderedRow]:
+        """Yield the rows that have an order key and an ID below `before`, in order of ID."""
         values = {"after": "", "before": before, "pattern": ORDER_KEY_PATTERN, "count": ROWS_MAX}
         while page := database.execute(self._table.ordered, values):
             yield from page
-            values["after"] = page[-1][0]
+            values["after"] = page[-1][0]  # the last row's ID
 
     def _submit_tasks(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
         """Return one answer per task. If the whole call is refused, submit each task alone to isolate the cause."""
@@ -197,13 +204,14 @@ class Relay:
         try:
             return self._client.submit_tasks(tasks, max(0.0, deadline - time.monotonic()))
         except (QuorateError, TypeError, ValueError) as error:  # the last two mean that a value cannot be encoded
-            is_at_fault = isinstance(error, Refused | TypeError | ValueError)
-            if is_at_fault and len(tasks) > 1:
+            is_invalid = isinstance(error, Refused | TypeError | ValueError)
+            if is_invalid and len(tasks) > 1:
                 return list(self._one_by_one(tasks, deadline))
-            code = "invalid" if is_at_fault else "unavailable"
+            code = "invalid" if is_invalid else "unavailable"
             return [Submitted(key=task.key, error=str(error), code=code) for task in tasks]
 
     def _one_by_one(self, tasks: Sequence[NewTask], deadline: float) -> Iterator[Submitted]:
+        """Submit each task alone. After a failure, later tasks with the same order key fail without being sent."""
         failed: dict[str, str] = {}  # the error code by order key
         for task in tasks:
             if task.order_key in failed:
@@ -243,17 +251,17 @@ class _OutageLog:
 
     def __init__(self, subject: str) -> None:
         self._subject = subject
-        self._last_error_s: float | None = None
+        self._last_error_at: float | None = None
 
     def note_error(self, why: str) -> None:
-        if self._last_error_s is None:
+        if self._last_error_at is None:
             _log.warning("outbox: tasks are waiting for %s; retrying: %s", self._subject, why)
-        self._last_error_s = time.monotonic()
+        self._last_error_at = time.monotonic()
 
     def end_if_quiet(self) -> None:
-        if self._last_error_s is not None and time.monotonic() - self._last_error_s > QUIET_S:
+        if self._last_error_at is not None and time.monotonic() - self._last_error_at > QUIET_S:
             _log.warning("outbox: tasks are no longer waiting for %s", self._subject)
-            self._last_error_s = None
+            self._last_error_at = None
 
 
 def _close(database: Database | None) -> None:

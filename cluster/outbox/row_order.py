@@ -1,7 +1,8 @@
 """Keeps outbox rows with the same order key in order, although relays skip rows that are locked or postponed.
 
-Row IDs sort in the order in which the rows were written. A relay submits a row only together with all earlier rows of
-its order key, or after those have left the table.
+Each row is a task that a relay will submit, and tasks that share an *order key* must run in the order in which they
+were written. Row IDs sort in that order. A relay submits a row only together with all earlier rows of its order key, or
+after those have left the table. A row's `try_ms` is the time of its next submit, or None if relays have given up on it.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from quorate.cluster.outbox.outbox_table import OutboxRow, RowUpdate, order_key_of
 
+# How long a row is postponed when an earlier row blocks it.
 LOCKED_MS = 100  # the earlier row is probably being submitted by another relay
 GIVEN_UP_MS = 10_000  # the earlier row waits for an operator
 
@@ -19,6 +21,7 @@ OrderedRow = tuple[str, str, int | None]  # the ID, options and `try_ms` of a ro
 def postponed(batch: Mapping[str, OutboxRow], earlier: Iterable[OrderedRow], now_ms: int) -> dict[str, RowUpdate]:
     """Return the new values of the rows in `batch` that must wait for a row outside it. `earlier` is sorted by ID."""
     order_keys = {row_id: order_key_of(row.options) for row_id, row in batch.items()}
+    # For each order key, find the oldest row outside the batch.
     undecided, blockers = set(order_keys.values()), dict[str, tuple[str, int | None]]()
     for row_id, options, try_ms in earlier:
         if row_id not in batch and (order_key := order_key_of(options)) in undecided:
@@ -28,10 +31,10 @@ def postponed(batch: Mapping[str, OutboxRow], earlier: Iterable[OrderedRow], now
                 break
     waiting = {}
     for row_id, row in batch.items():
-        first, try_ms = blockers.get(order_keys[row_id], (row_id, 0))
-        if first < row_id:
+        blocker_id, try_ms = blockers.get(order_keys[row_id], (row_id, 0))  # by default itself, which never blocks
+        if blocker_id < row_id:
             next_try_ms = now_ms + GIVEN_UP_MS if try_ms is None else max(try_ms, now_ms + LOCKED_MS)
             waiting[row_id] = RowUpdate(
-                next_try_ms, row.refusals, f"waiting for row {first}, which has the same order key"
+                next_try_ms, row.refusals, f"waiting for row {blocker_id}, which has the same order key"
             )
     return waiting

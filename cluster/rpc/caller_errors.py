@@ -24,6 +24,7 @@ def error_of(address: str, error: Any) -> QuorateError:
 
 
 def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after_s: float | None) -> QuorateError:
+    """Return the exception for a status code. A node sends `retry_after_s` only when it applies backpressure."""
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after_s is not None:
         return Exhausted(details, retry_after_s=retry_after_s)
     if code is grpc.StatusCode.UNIMPLEMENTED:

@@ -2,6 +2,8 @@
 
 `call` raises `Unavailable` (try another node), `Exhausted` (try later) or `Refused` (the request is invalid). A call
 that raised `Unavailable` may still have taken effect, so a submit must be repeated with the same keys.
+
+Submits use the node's *submit port* when possible, a cheaper TCP protocol for the same messages (`submit_links.py`).
 """
 
 from __future__ import annotations
@@ -70,17 +72,18 @@ class Channels:
         _enable_gevent()
         self._credentials = _Credentials(access)
         self._lock = threading.Lock()
-        self._open: dict[str, tuple[Any, Any]] = {}
+        self._open: dict[str, tuple[Any, Any]] = {}  # the channel and its stub, by address
         self._submits = SubmitLinks(access)
 
     def call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
+        """Call the RPC `method` on the node at `address`. A submit tries the submit port first."""
         if method != "Submit":
             return self._call(address, method, request, timeout_s)
         started_at = time.monotonic()
         answer = self._submits.submit(address, request, timeout_s)
         if answer is None:
             answer = self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - started_at)))
-            self._submits.learn(address, answer)
+            self._submits.learn(address, answer)  # a gRPC response advertises the submit port
         return answer
 
     def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
@@ -92,13 +95,13 @@ class Channels:
                 else:
                     channel = grpc.secure_channel(address, credentials, options=OPTIONS)
                 self._open[address] = (channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
-            stub = self._open[address][1]
+            _, stub = self._open[address]
         try:
             return getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)
         except grpc.RpcError as error:
             translated = error_of(address, error)
             if isinstance(translated, Unavailable) and self._credentials.is_renewed():
-                self.close()
+                self.close()  # the next call opens a channel with the new credentials
             raise translated from None
         except ValueError as error:  # the channel was closed by another thread
             raise Unavailable(f"{address}: {error}") from None
@@ -138,10 +141,9 @@ class AsyncChannels:
             else:
                 channel = grpc.aio.secure_channel(address, credentials, options=OPTIONS)
             opened[address] = (channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
+        _, stub = opened[address]
         try:
-            return await getattr(opened[address][1], method)(
-                request, timeout=timeout_s, metadata=self._credentials.headers
-            )
+            return await getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)
         except grpc.RpcError as error:
             translated = error_of(address, error)
             if isinstance(translated, Unavailable) and self._credentials.is_renewed():

@@ -1,4 +1,4 @@
-"""Run-length encoding of key sets.
+"""Run-length encoding of sets of task keys (integer IDs), for the API call that counts tasks by state.
 
 Runs are in ascending order. Each is two numbers: its distance from the end of the previous run, and its length. Tasks
 that were submitted together have adjacent keys, so 100,000 of them usually take a few dozen numbers.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-COUNT_KEYS_MAX = 200_000  # per call; costs a node a few milliseconds even if no key is executed
+COUNT_KEYS_MAX = 200_000  # per call; costs a node a few milliseconds even if no task has finished
 KEY_MAX = 2**63 - 1
 
 
@@ -27,6 +27,8 @@ def encode_runs(keys: Iterable[int]) -> list[int]:
 
 def decode_runs(runs: Sequence[int], *, keys_max: int = COUNT_KEYS_MAX) -> list[range]:
     """Return the ranges of keys. Raises `ValueError` with a message for the client."""
+    # Every length (odd positions) must be positive, and so must every distance (even positions). The first distance is
+    # checked below.
     if len(runs) % 2 or min(runs[1::2], default=0) < 1 or min(runs[2::2], default=1) < 1:
         raise ValueError("malformed runs of keys: expected distance, count, distance, count, ...")
     if sum(runs[1::2]) > keys_max:

@@ -1,8 +1,9 @@
 """Converts dataclasses to and from protobuf messages that have the same field names.
 
-A field that is added to both a view and the .proto file needs no code here, and a test fails if it is added to only
-one. The time zones in `arguments` travel in a separate message field, `zones`. Tasks and their answers are too frequent
-for reflection, so `wire.py` converts them explicitly.
+A field that is added to both a dataclass and the .proto file needs no code here, and a test fails if it is added to
+only one. The one special field is `arguments`, a task's encoded arguments: the time zones of its datetimes travel in a
+separate message field, `zones`. Tasks and their answers are too frequent for reflection, so `wire.py` converts them
+explicitly.
 """
 
 from __future__ import annotations
@@ -72,7 +73,8 @@ def _converter(hint: Any) -> tuple[bool, _Converter]:
     """Return whether a field with this type hint is optional, and the function that converts its value."""
     if isinstance(hint, UnionType):
         [inner] = [part for part in get_args(hint) if part is not NoneType]
-        return True, _converter(inner)[1]
+        _, convert = _converter(inner)
+        return True, convert
     if get_origin(hint) is tuple:
         inner = get_args(hint)[0]
         if is_dataclass(inner):

@@ -1,4 +1,4 @@
-"""The table of operator calls, which both the server and the clients read.
+"""The table of operator calls (the administrative RPCs), which both the server and the clients read.
 
 Messages have the same fields as the values that they carry (`mirror.py`), and a request's fields are the parameters of
 the node's method. A new call therefore needs a row here, its messages in the .proto file, and a method in
@@ -42,8 +42,8 @@ from quorate.cluster.values.views import (
     UnfinishedPage,
 )
 
-MEMBER_CHANGE_S = 20.0  # a joining node first receives the whole ledger
-SCAN_S = 15.0  # a node scans part of a topic, and may have to write records
+MEMBER_CHANGE_S = 20.0  # timeout; a joining node first receives the whole replicated state
+SCAN_S = 15.0  # timeout; a node scans part of a topic, and may have to write records
 METHODS = pb.DESCRIPTOR.services_by_name["Quorate"].methods_by_name
 
 
@@ -57,7 +57,8 @@ class OperatorCall:
         kind: The class of the result, or None for a scalar or no result.
         field: The response field that holds the result, or "" if the response itself has the result's fields.
         is_list: Whether the result is a list.
-        is_change: Whether the call changes state, so that a late execution could undo the caller's next change.
+        is_change: Whether the call changes state. The server drops such a call if its caller has disconnected, because
+            a late execution could undo the caller's next change.
         attempt_s: The timeout per node, if it is longer than the default.
     """
 
@@ -71,9 +72,11 @@ class OperatorCall:
     attempt_s: float | None = None
 
     def request(self) -> Any:
+        """Return an empty request message."""
         return GetMessageClass(METHODS[self.name].input_type)()
 
     def answer(self) -> Any:
+        """Return an empty response message."""
         return GetMessageClass(METHODS[self.name].output_type)()
 
 

@@ -1,7 +1,7 @@
-"""The protocol of the submit port, on which a submit costs both ends a tenth of a gRPC call.
+"""The protocol of the submit port, a TCP port on which submitting tasks costs both ends a tenth of a gRPC call.
 
 A node advertises the port and a random *proof* in its responses to gRPC submits. It greets each new connection with
-that proof, so that a client never sends its token to another program on the port. The client then sends its token.
+that proof, so that a client never sends its API token to another program on the port. The client then sends its token.
 After that, requests and responses alternate. They are the messages of gRPC's Submit, with the status code and the
 timeout in the frame header.
 """
@@ -17,7 +17,7 @@ PROOF_BYTES = 16
 TOKEN_BYTES_MAX = 4096
 IDLE_S = 30.0  # clients do not reuse a connection after this idle time, as firewalls may have dropped it
 OK = 0  # frames use gRPC's status codes
-_HEAD = struct.Struct(">IBI")
+_HEAD = struct.Struct(">IBI")  # the length of the message, `code` and `after_ms`
 
 
 class Frame(NamedTuple):
@@ -43,6 +43,7 @@ class FrameReader:
         self._received = bytearray()
 
     def feed(self, data: bytes) -> Frame | None:
+        """Add received bytes, and return the frame if it is now complete."""
         self._received += data
         if len(self._received) < _HEAD.size:
             return None

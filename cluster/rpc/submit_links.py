@@ -1,7 +1,11 @@
 """The client side of the submit port: one connection to each node that receives frequent submits.
 
-A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its
-key. Connections are opened in the background, so that an unreachable port delays no submit.
+The *submit port* is a TCP port that takes the messages of gRPC's Submit at a lower cost (`submit_frames.py`). A node
+advertises it in its gRPC responses, with a random *proof* that it repeats as the greeting on each connection.
+
+A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its key
+(its ID), so a repeated submit is the same task. Connections are opened in the background, so that an unreachable port
+delays no submit.
 """
 
 from __future__ import annotations
@@ -37,7 +41,12 @@ CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 @dataclass(slots=True)
 class _NodeLink:
-    """The connection to one node. `submitted_s` is the time of the last submit to it."""
+    """The state of the connection to one node.
+
+    `submitted_s` and `connect_attempt_s` are the monotonic times of the last submit and the last attempt to connect.
+    `link` is the `_Link` or `_AsyncLink`, or None. `busy` is held during a request, and `is_closed` means that the
+    client has been closed.
+    """
 
     submitted_s: float = field(default_factory=time.monotonic)
     connect_attempt_s: float = 0.0
@@ -65,7 +74,9 @@ class _NodeLink:
     def in_use(self, address: str) -> Iterator[Any]:
         """Yield the connection, or None if it was idle for too long. Raises `Unavailable` on a timeout.
 
-        Any error drops the connection, so that a late response cannot be mistaken for that of the next request.
+        Call this after `try_acquire`; it releases `busy`. Any error drops the connection, so that a late response
+        cannot be mistaken for that of the next request. Connection and protocol errors are suppressed, so that the
+        caller falls back to gRPC.
         """
         now = time.monotonic()
         before, self.submitted_s = self.submitted_s, now
@@ -85,6 +96,7 @@ class _NodeLink:
             self.busy.release()
 
     def drop(self) -> None:
+        """Close the connection, and allow a new one to be opened immediately."""
         link, self.link = self.link, None
         self.connect_attempt_s = 0.0
         if link is not None:
@@ -148,6 +160,7 @@ class _Link:
         self.close = finalize(self, self._socket.close)  # also runs if the client is never closed
 
     def handshake(self, proof: bytes, token: bytes) -> None:
+        """Check that the node greets with `proof`, and only then send the API token."""
         _check_greeting(self._receive(CONNECT_S), proof)
         _check_token_accepted(self.exchange(Frame(OK, 0, token), CONNECT_S))
 
@@ -217,6 +230,8 @@ class AsyncSubmitLinks:
 
 
 class _AsyncLink(asyncio.Protocol):
+    """The asyncio version of `_Link`. `_next` is the future of the next frame from the node."""
+
     def __init__(self) -> None:
         self._reader = FrameReader()
         self._transport: asyncio.Transport | None = None

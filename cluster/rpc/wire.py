@@ -26,6 +26,7 @@ KEYS_MAX = 8192  # per Reserve call; lasts a fast client a few seconds
 TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread is busy with one caller
 
 
+# The names of the task options, their defaults, and the values that protobuf returns for them when they are unset.
 _NAMES = tuple(one.name for one in TASK_OPTIONS)
 _DEFAULTS: tuple[Any, ...] = tuple(one.default for one in TASK_OPTIONS)
 _ABSENT = tuple(getattr(pb.NewTask(), name) for name in _NAMES)
@@ -38,7 +39,7 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
     add = request.tasks.add
     for task, key in zip(tasks, keys, strict=True):
         one = add(key=key, handler=task.handler, arguments=task.arguments)
-        if task.arguments[:1] == MARKER:
+        if task.arguments[:1] == MARKER:  # the arguments include time zones, which travel in their own field
             one.arguments, one.zones = split_zones(task.arguments)
         if task.module:
             one.module = task.module

@@ -1,4 +1,7 @@
-"""Starts and stops a node's gRPC server and submit port. `servicer.py` implements the calls."""
+"""Starts and stops a node's gRPC server and submit port. `servicer.py` implements the calls.
+
+The *submit port* is an additional TCP port that accepts submits at a lower cost than gRPC.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ class ApiServer:
         is_ready: Reports readiness to the health service.
         guard: The TLS and token settings. By default there are none.
         submits_at: The submit port's local address and advertised port number, where 0 means the bound port.
-        await_majority: Waits for a quorum, given a timeout, before an operator's change. None if `api` has no ledger.
+        await_majority: Waits for a Raft quorum, given a timeout, before an operator's change. None without Raft.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The deadlines, request validation and error codes that all API calls share."""
+"""The deadlines, request validation and error codes that all calls of a node's gRPC API share."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class CallContext(Protocol):
-    """The part of gRPC's `ServicerContext` that the submit port also implements."""
+    """The part of gRPC's `ServicerContext` that `submit_server.py` also implements, for submits without gRPC."""
 
     def time_remaining(self) -> float | None: ...
     def set_trailing_metadata(self, trailing_metadata: Any, /) -> None: ...
@@ -30,18 +30,21 @@ class CallContext(Protocol):
 
 
 def left_s(context: CallContext) -> float:
-    left_s: float | None = context.time_remaining()
-    if left_s is None:
+    """Return the seconds that the node may spend on this call."""
+    remaining_s: float | None = context.time_remaining()
+    if remaining_s is None:
         return CALL_S
-    return min(max(left_s - ANSWER_MARGIN_S, 0.001), CALL_MAX_S)
+    return min(max(remaining_s - ANSWER_MARGIN_S, 0.001), CALL_MAX_S)
 
 
 def check_count(items: Sized, context: CallContext) -> None:
+    """Abort the call unless it has 1 to `wire.TASKS_MAX` items."""
     if not 1 <= len(items) <= wire.TASKS_MAX:
         refuse(context, f"{len(items)} tasks in one call: send 1 to {wire.TASKS_MAX}")
 
 
 def _check_dead_filter(request: Any, context: CallContext) -> None:
+    """Check how many dead-letter records are selected by task key or by place (partition and offset), if any."""
     dead_filter = request.filter
     if dead_filter.keys or dead_filter.places:
         check_count([*dead_filter.keys, *dead_filter.places], context)
@@ -80,6 +83,7 @@ CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {  # by the name of t
 
 
 def refuse(context: CallContext, message: str) -> NoReturn:
+    """Abort the call with INVALID_ARGUMENT."""
     context.abort(grpc.StatusCode.INVALID_ARGUMENT, message)
     raise AssertionError("abort raises")
 
@@ -94,7 +98,7 @@ def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
         code, message = grpc.StatusCode.RESOURCE_EXHAUSTED, str(error)
         context.set_trailing_metadata(((wire.RETRY_AFTER, f"{error.retry_after_s:.3f}"),))
     except (Refused, ConsensusError) as error:
-        # The ledger also refuses when it has no quorum, is overloaded or is stopping: the client must try another node.
+        # The Raft group also refuses when it has no quorum, is overloaded or is stopping: try another node.
         is_temporary = isinstance(error, ConsensusError) and not isinstance(error, InvalidArgument)
         code, message = grpc.StatusCode.UNAVAILABLE if is_temporary else grpc.StatusCode.INVALID_ARGUMENT, str(error)
     except Exception as error:

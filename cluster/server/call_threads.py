@@ -16,7 +16,11 @@ _Call = tuple["Future[Any]", Callable[[], Any]]
 
 
 class CallThreads(Executor):
-    """Runs calls in order in up to `threads_max` threads. A thread ends after `idle_s` without a call."""
+    """Runs calls in order in up to `threads_max` threads. A thread ends after `idle_s` without a call.
+
+    Each thread reads calls from its own inbox, where None tells it to end. `_idle` has the inboxes of idle threads,
+    `_waiting` the calls for which no thread is free, and `_unstarted` is the number of threads that may still start.
+    """
 
     def __init__(self, threads_max: int, idle_s: float = IDLE_S) -> None:
         self._unstarted, self._idle_s, self._lock = threads_max, idle_s, threading.Lock()
@@ -25,7 +29,8 @@ class CallThreads(Executor):
         self._is_shut_down = False
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        call: _Call = Future(), partial(fn, *args, **kwargs)
+        future: Future[Any] = Future()
+        call: _Call = future, partial(fn, *args, **kwargs)
         with self._lock:
             if self._is_shut_down:
                 raise RuntimeError("cannot schedule new calls after shutdown")
@@ -38,7 +43,7 @@ class CallThreads(Executor):
                 self._unstarted -= 1
             else:
                 self._waiting.append(call)
-        return call[0]
+        return future
 
     def shutdown(self, wait: bool = False, *, cancel_futures: bool = True) -> None:
         """Cancel the calls that have not started, and end the threads. It never waits for running calls."""
@@ -51,6 +56,7 @@ class CallThreads(Executor):
             future.cancel()
 
     def _serve(self, inbox: queue.SimpleQueue[_Call | None]) -> None:
+        """Run calls until this thread ends. After each, take a waiting call or become idle."""
         while self._run(self._receive(inbox)):
             with self._lock:
                 if self._waiting or self._is_shut_down:
@@ -59,6 +65,7 @@ class CallThreads(Executor):
                     self._idle.append(inbox)
 
     def _receive(self, inbox: queue.SimpleQueue[_Call | None]) -> _Call | None:
+        """Return the next call, or None if this thread should end."""
         try:
             return inbox.get(timeout=self._idle_s)
         except queue.Empty:
@@ -71,9 +78,13 @@ class CallThreads(Executor):
 
     @staticmethod
     def _run(call: _Call | None) -> bool:
-        if call is not None and call[0].set_running_or_notify_cancel():
+        """Run the call unless it was cancelled. Return False if there is none, which ends the thread."""
+        if call is None:
+            return False
+        future, function = call
+        if future.set_running_or_notify_cancel():
             try:
-                call[0].set_result(call[1]())
+                future.set_result(function())
             except BaseException as error:
-                call[0].set_exception(error)
-        return call is not None
+                future.set_exception(error)
+        return True

@@ -30,8 +30,9 @@ _log = logging.getLogger(__name__)
 class Guard:
     """The TLS and token settings of a node's API.
 
-    `credentials` is for gRPC and `context` for the submit port; both are None without TLS. If `callers` is empty, every
-    client that can connect has full access.
+    `credentials` is for gRPC and `context` for the submit port, a separate TCP port for faster submits. Both are None
+    without TLS. `callers` has the name, role and token of each entry in the token file. If it is empty, every client
+    that can connect has full access.
     """
 
     credentials: grpc.ServerCredentials | None = None
@@ -77,6 +78,8 @@ class Guard:
 
 
 class _TokenCheck(grpc.ServerInterceptor):  # type: ignore[type-arg]  # its stubs have arguments, it has none
+    """Aborts the calls that the guard refuses. Other services, such as the health check, need no token."""
+
     def __init__(self, guard: Guard) -> None:
         self._guard = guard
 

@@ -1,7 +1,8 @@
 """Gives a node's handlers access to its API, so that they can create a `Client` without arguments.
 
-Handlers run as the node's user and can read its keys and its token file, so this grants nothing that they could not
-take. Where the API has roles, they get a random token that may submit, works on this node only and is never stored.
+Handlers (task functions) run as the node's user and can read its TLS keys and its token file, so this grants nothing
+that they could not take. If the API requires tokens (`guard.callers`), they get a random one that may submit, works on
+this node only and is never stored.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, OwnNode
 def _address(settings: NodeSettings) -> str:
     """Return the bound address, or with TLS the advertised one, because the certificate must match its host."""
     host, _, port = (settings.api if settings.api_tls else settings.bound(settings.api)).rpartition(":")
+    # A client cannot connect to a wildcard address. With TLS, the certificate is that of `listen`, the Raft address.
     if host in LOOPBACK_OF:
         host = settings.listen.rpartition(":")[0] if settings.api_tls else LOOPBACK_OF[host]
     return f"{host}:{port}"

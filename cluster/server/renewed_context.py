@@ -11,7 +11,10 @@ _log = logging.getLogger(__name__)
 
 
 class RenewedContext:
-    """Keeps the old certificate if the new files cannot be used. `asks` makes client certificates mandatory."""
+    """Provides the TLS context, and keeps the old certificate if the new files cannot be used.
+
+    With `asks`, clients must present a certificate.
+    """
 
     def __init__(self, files: TlsFiles, *, asks: bool = False) -> None:
         self._files, self._needs_client_certificate, self._contents = files, asks, files.contents()

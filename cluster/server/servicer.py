@@ -1,8 +1,10 @@
-"""Implements the gRPC calls. Operator calls are generated from the table in `rpc/operator_calls.py`.
+"""Implements the gRPC calls. Administrative ("operator") calls are generated from `rpc/operator_calls.py`.
 
 Every call has a deadline: the caller's, or `CALL_S` if it gave none. A waiting call occupies a thread, so it returns
 after `WAIT_SLICE_S` and the client calls again. Only `WAITS_MAX` calls wait concurrently; further ones check once and
 return. Unlike a streaming wait, this leaves no state on the node when a client disappears.
+
+Tasks are identified by integer *keys*. `answer` runs a call's work and turns its errors into gRPC status codes.
 """
 
 from __future__ import annotations
@@ -32,7 +34,11 @@ WAITS_MAX = 20  # the other threads stay free for submits
 
 
 class Servicer(quorate_pb2_grpc.QuorateServicer):
-    """Serves `api`, a node or a replacement for it. `submit_port` is advertised in the responses to submits."""
+    """Serves `api`, a node or a replacement for it.
+
+    `submit_port` is a TCP port for cheaper submits, which is advertised in the responses to gRPC submits.
+    `await_majority` waits for a Raft quorum, given a timeout.
+    """
 
     submit_port: pb.SubmitPort | None = None
 
@@ -47,12 +53,14 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         return response
 
     def submit(self, request: pb.SubmitRequest, context: CallContext) -> pb.SubmitResponse:
+        """Handle a submit that arrived over gRPC or on the submit port."""
         check_count(request.tasks, context)
         tasks = [wire.task_from_message(message) for message in request.tasks]
         answers = answer(context, lambda: _raise_if_all_exhausted(self._api.submit(tasks, timeout_s=left_s(context))))
         return wire.submitted_to_message(answers)
 
     def Reserve(self, request: pb.ReserveRequest, context: grpc.ServicerContext) -> pb.ReserveResponse:
+        """Issue a range of unused keys, which the client assigns to its tasks."""
         if not 1 <= request.count <= wire.KEYS_MAX:
             refuse(context, f"cannot reserve {request.count} keys: request 1 to {wire.KEYS_MAX} per call")
         keys = answer(context, lambda: self._api.reserve(request.count, timeout_s=left_s(context)))
@@ -67,6 +75,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         return pb.StatusResponse(tasks=[wire.status_to_message(status) for status in statuses])
 
     def Wait(self, request: pb.WaitRequest, context: grpc.ServicerContext) -> pb.WaitResponse:
+        """Wait briefly for the tasks to finish, and return the keys of those that have not."""
         check_count(request.keys, context)
         timeout_s = max(0.0, min(request.timeout_s, WAIT_SLICE_S, left_s(context)))
         keys = list(request.keys)
@@ -84,9 +93,10 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         answers = answer(
             context, lambda: self._api.cancel(keys, is_forced=request.is_forced, timeout_s=left_s(context))
         )
-        return pb.CancelResponse(tasks=[wire.cancellation_to_message(answer) for answer in answers])
+        return pb.CancelResponse(tasks=[wire.cancellation_to_message(one) for one in answers])
 
     def Count(self, request: pb.CountRequest, context: grpc.ServicerContext) -> pb.CountResponse:
+        """Count tasks by state, and return the unfinished keys. Both sets of keys are run-length encoded."""
         try:
             keys = decode_runs(request.runs)
         except ValueError as error:
@@ -136,7 +146,7 @@ for _name, _call in CALLS.items():
 
 def _raise_if_all_exhausted(answers: list[Submitted]) -> list[Submitted]:
     """Return `answers`, or raise `Exhausted` if backpressure rejected every task."""
-    if any(answer.code != "resource-exhausted" for answer in answers):
+    if any(one.code != "resource-exhausted" for one in answers):
         return answers
-    retry_after_s = min(answer.retry_after_s for answer in answers)
+    retry_after_s = min(one.retry_after_s for one in answers)
     raise Exhausted(answers[0].error or "", retry_after_s=retry_after_s)

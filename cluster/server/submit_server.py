@@ -1,7 +1,10 @@
-"""The server side of the submit port, with one thread per connection that handles its submits in order.
+"""The server side of the submit port, a TCP port that accepts task submits at a lower cost than gRPC.
 
-A gRPC call wakes about twenty server threads in turn, and this wakes one. Validation, certificates, tokens and errors
-are the same as for gRPC. `rpc/submit_frames.py` defines the protocol.
+One thread per connection handles its submits in order. A gRPC call wakes about twenty server threads in turn, and this
+wakes one. Validation, certificates, tokens and errors are the same as for gRPC.
+
+The node advertises the port over gRPC together with a random *proof*, and greets each connection with that proof so
+that the client knows whom it sends its token to. `rpc/submit_frames.py` defines the protocol.
 """
 
 from __future__ import annotations
@@ -100,11 +103,13 @@ class SubmitServer:
             threading.Thread(target=self._serve, args=(connection,), name="submits", daemon=True).start()
 
     def _serve(self, connection: socket.socket) -> None:
+        """Serve one connection until it ends."""
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             connection.settimeout(HANDSHAKE_S)
             link = connection
             if self._guard.context is not None:
+                # `wrap_socket` detaches the socket that it is given, and `stop` still needs `connection`.
                 link = self._guard.context.context().wrap_socket(connection.dup(), server_side=True)
             with link:
                 if self._handshake(link):
@@ -127,9 +132,10 @@ class SubmitServer:
         return refusal is None
 
     def _answer_all(self, link: socket.socket) -> None:
+        """Answer requests until the client disconnects or the server stops."""
         reader = FrameReader()
         while (frame := _receive(link, reader)) is not None and self._listener is not None:
-            call = _Call(frame.after_ms / 1000)
+            call = _Call(timeout_s=frame.after_ms / 1000)
             try:
                 request = pb.SubmitRequest.FromString(frame.message)
                 answer = Frame(OK, 0, self._submit(request, call).SerializeToString())
@@ -141,7 +147,7 @@ class SubmitServer:
 
 
 class _Aborted(Exception):
-    pass
+    """Raised by `_Call.abort`, which leaves the status code and the details in the call."""
 
 
 class _Call:
@@ -155,6 +161,7 @@ class _Call:
         return max(0.0, self._deadline - time.monotonic())
 
     def set_trailing_metadata(self, trailing_metadata: Any, /) -> None:
+        # The only trailer that a submit sets is the retry delay of backpressure.
         ((_, retry_after_s),) = trailing_metadata
         self.retry_after_s = float(retry_after_s)
 

@@ -1,8 +1,12 @@
-"""Drives the node's lifecycle core, `TaskLife`, for one record of an in-memory cluster.
+"""Drives the node's task state machine, `TaskLife`, for one record of an in-memory test cluster.
 
-The core decides everything: claims, checks, retries, dead-lettering and doubt. This module only answers its
-instructions, immediately and from a real ledger. The core's timers (a check's settling time, and the pauses between
-checks that cannot tell) run on a private clock that jumps ahead, so a test never waits for them.
+`TaskLife` (the *core*) takes events and returns instructions. It decides everything: when to claim a task (get the
+exclusive right to run it), run its check (which tells whether an earlier run took effect), retry it, dead-letter it, or
+put it in doubt for an operator. This module only carries out the instructions, immediately and against a real *ledger*,
+the record of claims and outcomes that a cluster replicates with Raft.
+
+The core's timers (the wait before a check, and the pauses between inconclusive checks) run on a private clock that
+jumps ahead, so a test never waits for them.
 """
 
 from __future__ import annotations
@@ -24,8 +28,8 @@ StoreInstruction = instructions.StoreResults | instructions.StoreRetry | instruc
 class Delivery:
     """One record, from its arrival until the core has finished with it.
 
-    `store` stores what a node would store in Kafka. `unwanted` holds the keys that are being cancelled.
-    `pending` is the run or check that the core is waiting for, if any.
+    `store` stores what a node would store in Kafka. `unwanted` holds the keys (IDs) of tasks being cancelled.
+    `pending` is the run or check that the core is waiting for, if any, and `is_check` says which.
     """
 
     def __init__(
@@ -63,11 +67,13 @@ class Delivery:
         while queue:
             answers = map(self._carry_out, self._life.handle(queue.popleft(), self._now))
             queue.extend(answer for answer in answers if answer is not None)
+            # If the core waits only for a timer, jump to it.
             if not queue and self.pending is None and (due := self._life.next_due()) is not None:
                 self._now = due
                 queue.append(events.Tick())
 
     def _carry_out(self, instruction: instructions.Instruction) -> events.Event | None:
+        """Carry out an instruction, and return the event that answers it, if there is one yet."""
         perform, keys = self._ledger.perform, [self.record.task.key]
         match instruction:
             case instructions.Claim(pairs=pairs):

@@ -189,14 +189,15 @@ def in_memory(*, at_once: bool = False, now: datetime | None = None) -> Iterator
     """
     client = MemoryClient(at_once=at_once, now=now)
     before = use_transports(client.cluster)
-    previous_states = {other: other.move() for other in list(clients) if not isinstance(other, _InMemory)}
+    # `move` connects a client to the current cluster and returns its previous transport, which is restored below.
+    previous_transports = {other: other.move() for other in list(clients) if not isinstance(other, _InMemory)}
     try:
         yield client
     finally:
         use_transports(before)
         for other in list(clients):
             if not isinstance(other, _InMemory):
-                other.move(previous_states.get(other))
+                other.move(previous_transports.get(other))
 
 
 def _key(task: Keyed | int) -> Any:

@@ -2,6 +2,9 @@
 
 The real server code calls them, so clients behave as with a real cluster. Calls that manage nodes, lanes and limits
 have no meaning in one process and are refused.
+
+Tasks are identified by integer *keys*. The *ledger* issues them and records each task's outcome; a real cluster
+replicates it with Raft. Parameters that only a real node needs, such as `timeout_s`, are ignored.
 """
 
 from __future__ import annotations
@@ -102,10 +105,11 @@ class MemoryCluster(MemoryQueues):
         return list(self._submitted.values())
 
     def next_ms(self) -> int | None:
-        """Return when the next task or firing is due, or None."""
+        """Return when the next task or schedule is due, or None."""
         return min((one for one in (self.tasks.next_ms(), self.recurring.next_ms()) if one is not None), default=None)
 
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
+        """Submit the tasks in order. After a failure, later tasks with the same order key are not submitted."""
         answers, failed_orders = [], set[str]()
         for task in tasks:
             answers.append(behind_failure(task.key) if task.order_key in failed_orders else self._submit(task))
@@ -130,6 +134,7 @@ class MemoryCluster(MemoryQueues):
         return [self.tasks.cancel(key) for key in keys]
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
+        """Free an idempotency key for reuse, and return the key of the task that had it."""
         return self.tasks.free_unique(value)
 
     def dead(self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float) -> DeadPage:
@@ -138,21 +143,25 @@ class MemoryCluster(MemoryQueues):
     def settle_dead(
         self, verb: str, chosen: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
     ) -> SettledPage:
+        """Retry or discard (`verb`) the chosen tasks in the dead-letter queue."""
         return self._dead.settle(verb, chosen, who=who, tasks=self.tasks)
 
     def history(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
-        """Search the history, which is treated as a single record."""
+        """Search the history, which is encoded as one Kafka record at offset 0. A cursor is "OFFSET:RUNS_LEFT"."""
         refuse_filter(chosen)
         position, runs = parse_cursor(cursor), self.tasks.runs
         search = HistorySearch(chosen=chosen, limit=max(1, limit))
         if runs:
-            record = StoredRecord(0, 0, self._now_ms(), b"", encode_block(NODE, runs))
-            search.scan(record, None if position is None else position[1])
+            block = encode_block(NODE, runs)
+            record = StoredRecord(partition=0, offset=0, stored_ms=self._now_ms(), key=b"", value=block)
+            runs_left = None if position is None else position[1]
+            search.scan(record, runs_left)
         has_more = search.is_full and search.cursor != "0:0"
         cursor = search.cursor if has_more else ""
         return HistoryPage(runs=tuple(search.found), cursor=cursor, looked=1, total=1, back_to_ms=search.back_to_ms)
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
+        """Return a task's state, the reasons for it, and its past runs."""
         status = self.tasks.status(key)
         runs = self.history(TaskFilter(keys=(key,)), cursor="", limit=len(self.tasks.runs), timeout_s=timeout_s).runs
         facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs)
@@ -209,6 +218,7 @@ class MemoryCluster(MemoryQueues):
         )
 
     def _submit(self, task: NewTask) -> Submitted:
+        """Submit one task, and add it to `submitted` if it is new."""
         answer = self.tasks.submit(task)
         if answer.error is None and answer.key not in self._submitted:
             self._submitted[answer.key] = _submitted_task(task, answer.key, *self._arguments_of(task))

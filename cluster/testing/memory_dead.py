@@ -1,4 +1,8 @@
-"""The dead-letter queue of an in-memory cluster: a list of records, searched and resolved as on a node."""
+"""The dead-letter queue of an in-memory cluster: a list of records, searched and resolved as on a node.
+
+To *settle* a dead task is to retry or discard it. As in the Kafka topic, that appends a second record with the task's
+key (its ID). The *ledger* issues keys and records the outcome of each task.
+"""
 
 from __future__ import annotations
 
@@ -65,4 +69,6 @@ class MemoryDead:
         return list(search.found.values())
 
     def append(self, key: int, value: bytes) -> None:
-        self._records.append(StoredRecord(0, len(self._records), self._now_ms(), encode_key(key), value))
+        """Append an encoded record: a dead task, or the settlement of one."""
+        partition, offset = 0, len(self._records)
+        self._records.append(StoredRecord(partition, offset, self._now_ms(), encode_key(key), value))

@@ -1,4 +1,8 @@
-"""Implements the functions of `node/api/queue_api.py` for an in-memory cluster."""
+"""Implements the functions of `node/api/queue_api.py` for an in-memory cluster.
+
+They count and list the unfinished tasks. A task is *in doubt* if it is unknown whether it took effect, so that an
+operator must decide. Its *envelope* is its decoded record, with the handler, arguments and options.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,7 @@ class MemoryQueues:
     _now_ms: Callable[[], int]
 
     def queues(self) -> QueuesView:
+        """Count each handler's waiting, running and in-doubt tasks, and find since when the oldest has waited."""
         counts, since_ms = Counter[tuple[str, str]](), dict[str, int]()
         for state, task, envelope in self._unfinished():
             counts[envelope.handler, state] += 1
@@ -51,24 +56,29 @@ class MemoryQueues:
     def unfinished(
         self, state: str, *, handler: str, tenant: str, with_arguments: bool, cursor: str, limit: int, timeout_s: float
     ) -> UnfinishedPage:
+        """Return one page of the tasks in `state`."""
         query = Query.of(state, handler, tenant, with_arguments, cursor, limit)
         views = [
             query.view(task.key, envelope, task.priority, 0 if state in (WAITING, RUNNING) else task.due_ms)
             for its_state, task, envelope in self._unfinished()
             if its_state == state and query.matches(envelope.handler, tenant_of(envelope.options))
         ]
-        first = FirstTasks(query)
+        first = FirstTasks(query)  # keeps the tasks that belong on the requested page
         first.add(replace(view, node=NODE) if state == RUNNING else view for view in views)
         return first.page()
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
+        """Make delayed tasks and retries due now."""
         due = {key for key in set(keys) if self.tasks.make_due(key)}
         return [RunNowView(key=key, error="" if key in due else NOT_DELAYED) for key in keys]
 
     def _unfinished(self) -> Iterator[tuple[str, StoredTask, Envelope]]:
+        """Yield the state, the stored task and the envelope of each unfinished task."""
         for key, task in self.tasks.open.items():
             envelope, state = decode_envelope(task.value), self.tasks.status(key).state
             if state in (TaskState.RUNNING, TaskState.IN_DOUBT):
                 yield state.value, task, envelope
+            elif task.due_ms > self._now_ms():
+                yield state_until_due(envelope), task, envelope  # delayed or retrying
             else:
-                yield state_until_due(envelope) if task.due_ms > self._now_ms() else WAITING, task, envelope
+                yield WAITING, task, envelope

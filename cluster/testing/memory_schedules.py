@@ -1,4 +1,9 @@
-"""The schedules of an in-memory cluster: the ledger's table and the leader's decisions, without replication."""
+"""The schedules of an in-memory test cluster, fired by the same logic as in a real cluster.
+
+Schedules are stored in a table of the *ledger*, the state that a real cluster replicates with Raft, and change only
+through its commands. A *firing* is one occurrence of a schedule. It is first recorded in the table with a task key,
+then submitted as a task, and then confirmed. The *agenda* orders the schedules by their next due time.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +43,7 @@ class MemorySchedules:
         self._agenda = Agenda()
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str) -> bool:
+        """Add or replace a schedule, and return whether it is new."""
         wanted = checked(schedule)
         self._check(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
         is_new = bool(self._command(add(wanted, who or "unknown", is_replacing=is_replacing)))
@@ -45,6 +51,7 @@ class MemorySchedules:
         return is_new
 
     def change(self, verb: str, name: str, *, key: int, who: str) -> None:
+        """Apply an operator's action, such as "pause", to a schedule."""
         self._command(change(verb, name, key, who or "unknown"))
         self.fire()
 
@@ -56,6 +63,7 @@ class MemorySchedules:
 
     def fire(self) -> None:
         """Submit the firings that are due, and the queued firings whose previous run has finished."""
+        # Each pass submits the recorded firings and then records new ones, until a pass finds nothing to decide.
         due: list[Entry] | None = None
         while due is None or due:
             self._agenda.follow(self._table.states())
@@ -75,6 +83,7 @@ class MemorySchedules:
         return True
 
     def _store(self, name: str) -> None:
+        """Submit and confirm the schedule's recorded firings, as far as its overlap policy allows."""
         state = self._table.states()[name]
         for firing in storable(state, self._is_executed):
             answer = self._submit(task_of(state, firing, self._now_ms()))

@@ -1,7 +1,12 @@
-"""The tasks of an in-memory cluster: a queue in place of Kafka, and the node's own cores for every decision.
+"""The tasks of an in-memory test cluster: a queue in place of Kafka, and the node's own logic for every decision.
 
-Submits are validated, and records are encoded and read, by the functions that a node uses. `delivery.py` runs each
-record through the node's lifecycle core. There are no lanes, limits or node failures.
+Submits are validated, and records are encoded and read, by the functions that a node uses. There are no limits or node
+failures. `TaskRuns` (`task_runs.py`) runs the handlers, between its calls to `begin` and `ended`.
+
+A task is identified by its integer *key*, and its record is an encoded *envelope*. The *ledger* issues keys, and
+records *claims* (the exclusive right to run a task) and outcomes. A task is *executed* once it has an outcome of any
+kind. A `Delivery` takes one attempt through the node's state machine. It may ask for a *check*, a function that tells
+whether an earlier run took effect; if that stays unknown, the task is *in doubt*.
 """
 
 from __future__ import annotations
@@ -63,7 +68,7 @@ class StoredTask:
     priority: str
     when_due: str
     due_ms: int
-    order: int = 0
+    order: int = 0  # the digest of its order key, or 0; tasks that share one run one at a time, in order
     why: str = ""
     run_s: float = 0.0  # duration of its last run
 
@@ -85,10 +90,12 @@ class MemoryTasks:
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._retrying = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
-        self._sorter = RecordSorter(HandlerTerms(handlers), frozenset(), frozenset, OperatorRules)
+        self._sorter = RecordSorter(
+            HandlerTerms(handlers), claimed=frozenset(), unwanted=frozenset, rules=OperatorRules
+        )
         self.open: dict[int, StoredTask] = {}
-        self._deliveries: dict[int, Delivery] = {}
-        self._unwanted: set[int] = set()
+        self._deliveries: dict[int, Delivery] = {}  # the attempts in progress, by key
+        self._unwanted: set[int] = set()  # the keys that are being cancelled
         self._orders: dict[int, dict[int, None]] = {}  # the open keys of each order key's digest, oldest first
         self._due: list[tuple[int, int]] = []  # a heap of times and keys, some of which have been executed since
         self._results: dict[int, bytes] = {}
@@ -105,6 +112,7 @@ class MemoryTasks:
     def _refusal(
         self, handler: str, call: CallShape | None, priority: str, unsure: Sequence[str] = ()
     ) -> Submitted | None:
+        """Return a refusal if the handler or priority is unknown, or the arguments do not fit the handler."""
         refused = refuse_names(handler, priority, self._handlers.keys())
         if refused is not None:
             return refused
@@ -112,6 +120,7 @@ class MemoryTasks:
         return None if mismatch is None else Submitted(key=0, error=mismatch, code="invalid")
 
     def submit(self, task: NewTask) -> Submitted:
+        """Validate and queue a task, unless its idempotency key (`unique`) already belongs to another."""
         now_ms = self._now_ms()
         refused = self._refusal(task.handler, call_shape(task.arguments), task.priority, task.unsure)
         if refused is not None:
@@ -139,12 +148,14 @@ class MemoryTasks:
         return Submitted(key=key)
 
     def free_unique(self, value: str) -> int:
+        """Free an idempotency key and return its task's key. Raises `Refused` if that task has not ended."""
         key, is_free = self._ledger.unbind(value, now_ms=self._now_ms())
         if not is_free:
             raise Refused(still_unique(value, key))
         return key
 
     def store(self, key: int, value: bytes, priority: str, when_due: str = "", due_ms: int | None = None) -> None:
+        """Queue an encoded task without validating it. By default, it is due now."""
         stored = StoredTask(
             key=key,
             value=value,
@@ -163,7 +174,7 @@ class MemoryTasks:
         task, now_ms = self.open.get(key), self._now_ms()
         if task is None or task.due_ms <= now_ms or self._is_claimed(key):
             return False
-        self._due = [(now_ms, key), *(entry for entry in self._due if entry[1] != key)]
+        self._due = [(now_ms, key), *((due_ms, other) for due_ms, other in self._due if other != key)]
         heapq.heapify(self._due)
         task.due_ms = now_ms
         return True
@@ -194,8 +205,10 @@ class MemoryTasks:
     def is_runnable(self, key: int, *, early: bool) -> bool:
         """Return whether the task's next attempt can start now. With `early`, it need not be due."""
         task = self.open.get(key)
-        if task is None or (task.order and key != next(iter(self._orders[task.order]))):
+        if task is None:
             return False
+        if task.order and key != next(iter(self._orders[task.order])):
+            return False  # an older task with the same order key is unfinished
         return not self._is_claimed(key) and (early or task.due_ms <= self._now_ms())
 
     def handler_of(self, key: int) -> str:
@@ -209,12 +222,16 @@ class MemoryTasks:
         batch = declared.batch
 
         def group(other: int) -> tuple[str, str, int]:
+            """Return what the tasks of one batch must share: the handler, the kind and the largest batch size."""
             envelope = decode_envelope(self.open[other].value)
-            return envelope.handler, envelope.kind, size_after(batch, envelope.after - answered_of(envelope.options))
+            # Attempts that may have killed their process or failed a whole batch put the task in smaller batches.
+            lost_attempts = envelope.after - answered_of(envelope.options)
+            return envelope.handler, envelope.kind, size_after(batch, lost_attempts)
 
-        wanted, keys = group(key), {key: None}
+        wanted, keys = group(key), {key: None}  # the dict is an ordered set
+        _, _, size_max = wanted
         for other in others:
-            if len(keys) == wanted[2]:
+            if len(keys) == size_max:
                 break
             if self.is_runnable(other, early=False) and group(other) == wanted:
                 keys[other] = None
@@ -252,9 +269,11 @@ class MemoryTasks:
         return self._next(delivery)
 
     def _read(self, task: StoredTask) -> Record:
-        """Read the record as a node does. Every task is claimed: the fast path only saves work for a quorum."""
-        place = RecordPlace(QueueId(self.handler_of(task.key), priority=task.priority), NODE, 0, 0)
-        records = RawRecords(place, [encode_key(task.key)], [task.value], [0], must_claim=True)
+        """Read the record as a node does. Every task is claimed, because claims are cheap without Raft."""
+        place = RecordPlace(
+            QueueId(self.handler_of(task.key), priority=task.priority), topic=NODE, partition=0, assignment=0
+        )
+        records = RawRecords(place, keys=[encode_key(task.key)], values=[task.value], offsets=[0], must_claim=True)
         [event] = self._sorter.events(records, {})
         if not isinstance(event, RecordsArrived):
             name = self.handler_of(task.key)
@@ -278,6 +297,7 @@ class MemoryTasks:
         return task
 
     def _store_outcome(self, instruction: StoreInstruction, record: Record) -> None:
+        """Keep in memory what a node would store: a result, a retry, a dead letter or the reason for a doubt."""
         task = self.open[record.task.key]
         match instruction:
             case StoreResults(results=[result]):
@@ -304,6 +324,7 @@ class MemoryTasks:
                 self._release_successor(task)
 
     def _release_successor(self, task: StoredTask) -> None:
+        """Remove a finished task from its order key's queue, and let the next task there become due."""
         keys = self._orders[task.order]
         del keys[task.key]
         if not keys:
@@ -317,6 +338,7 @@ class MemoryTasks:
         return claim is not None and claim.standing()
 
     def _record_run(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
+        """Add a run to the history. `again_ms` is when its retry is due."""
         envelope, now_ms = decode_envelope(task.value), self._now_ms()
         self.runs.append(
             EndedRun(
@@ -350,7 +372,7 @@ class MemoryTasks:
             return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
         waiting, claim = TaskStatus(key=key, state=TaskState.WAITING), self._ledger.claim_of(key)
         if task.due_ms > self._now_ms():
-            state = TaskState.DELAYED if claim is None else TaskState.WAITING
+            state = TaskState.DELAYED if claim is None else TaskState.WAITING  # a retry has an earlier claim
             envelope = decode_envelope(task.value)
             waiting = TaskStatus(
                 key=key,
@@ -363,22 +385,24 @@ class MemoryTasks:
         return waiting if claim is None else claimed_status(waiting, claim, is_open=True, node=NODE, why=task.why)
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+        """Return the number of tasks in each state, and the keys of the unfinished ones."""
         ended, open_keys = self._ledger.tally(keys)
         states = Counter(self.status(key).state for key in open_keys)
-        known = states[TaskState.IN_DOUBT], states[TaskState.RETRYING], states[TaskState.RUNNING]
+        in_doubt, retrying, running = states[TaskState.IN_DOUBT], states[TaskState.RETRYING], states[TaskState.RUNNING]
         counts = TaskCounts(
             done=ended[Outcome.DONE],
             dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
             cancelled=ended[Outcome.CANCELLED],
             expired=ended[Outcome.EXPIRED],
-            in_doubt=known[0],
-            retrying=known[1],
-            running=known[2],
-            waiting=len(open_keys) - sum(known),
+            in_doubt=in_doubt,
+            retrying=retrying,
+            running=running,
+            waiting=len(open_keys) - in_doubt - retrying - running,
         )
         return counts, open_keys
 
     def cancel(self, key: int) -> Cancellation:
+        """Cancel a task: immediately if it is not claimed, otherwise through its delivery."""
         before = self._ledger_facts(key)
         if key in self.open:
             self._unwanted.add(key)
@@ -397,4 +421,5 @@ class MemoryTasks:
 
 
 def _this_node(session: int) -> tuple[str, bool]:
+    """Return the node of a ledger session and whether the session is open. Here there is one, which never ends."""
     return NODE, True

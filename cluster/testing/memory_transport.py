@@ -1,6 +1,9 @@
 """Connects clients to an in-memory cluster by calling the server's code directly, without sockets.
 
 Errors therefore have the same classes and messages as over gRPC.
+
+Each client gets a `Transport`, its set of I/O functions. Tasks run inside these calls: before a wait is answered, and
+in eager mode (`at_once`) after any call that makes them due. `drive` runs such steps to their end.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ class _DeclaredHandlers(Mapping[str, Handler]):
 
 
 def _arguments_of(task: NewTask) -> tuple[list[Any], dict[str, Any]]:
+    """Return a task's arguments as its handler receives them, converted to the annotated types."""
     args, kwargs, typed = decode_call(task.arguments)
     types = ParameterTypes(registered()[task.handler])
     with suppress(PayloadError):  # reported when the task runs, as in a real cluster
@@ -85,8 +89,8 @@ class MemoryTransports:
 
     def __init__(self, *, at_once: bool = False, now: datetime | None = None) -> None:
         self._clock, self._lock = MemoryClock(now), RLock()
-        # Tests may share a database in which checks have recorded keys. Creating a task takes more than a microsecond,
-        # so starting at the current time keeps the keys of successive clusters distinct.
+        # Tests may share a database in which task keys (IDs) are recorded. Creating a task takes more than a
+        # microsecond, so starting at the current time keeps the keys of successive clusters distinct.
         first_key = time.time_ns() // 1000
         self._cluster = MemoryCluster(
             _DeclaredHandlers(), now_ms=self._clock.wall_ms, arguments_of=_arguments_of, first_key=first_key
@@ -99,6 +103,8 @@ class MemoryTransports:
             return self._cluster.submitted
 
     def blocking(self, send: SendBatch, timeout_s: float, access: object) -> Transport:
+        """Return the transport for a `Client`. `send` is the client's function that submits a batch."""
+
         def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
             drive(self._steps_before(method, request))
             answer, due = self._answer(method, request, timeout_s)
@@ -121,6 +127,8 @@ class MemoryTransports:
         )
 
     def awaited(self, send: AsyncSendBatch, timeout_s: float, access: object) -> Transport:
+        """Return the transport for an `AsyncClient`. See `blocking`."""
+
         async def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
             await drive_awaited(self._steps_before(method, request))
             answer, due = self._answer(method, request, timeout_s)
@@ -151,7 +159,7 @@ class MemoryTransports:
             case "Count":
                 return self.runs.run_if_in_handler([key for part in decode_runs(request.runs) for key in part])
             case _:
-                return self.runs.run_if_in_handler(())
+                return self.runs.run_if_in_handler(())  # no steps
 
     def _answer(self, method: str, request: Any, timeout_s: float) -> tuple[Any, list[int]]:
         """Return the response, and the keys that are now due to run in eager mode."""

@@ -2,6 +2,9 @@
 
 The logic is written as generators that yield what to run, so that threads and asyncio can share it. Tasks that a
 handler submits run after it returns, or as soon as it waits for them, so a long chain causes no deep recursion.
+
+Tasks are identified by integer *keys*. In *eager mode* (`at_once`) they run as soon as they are due; otherwise only
+when the test asks. `drive` and `drive_awaited` execute the generators and send back the outcomes.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ class _RunScope:
 
     running: set[int] = field(default_factory=set)
     queued: deque[int] = field(default_factory=deque)
-    is_open: bool = True
+    is_open: bool = True  # False once it has ended; a copied context may still refer to it
 
 
 _scope: ContextVar[_RunScope | None] = ContextVar("quorate_test_runs", default=None)
@@ -157,6 +160,7 @@ class TaskRuns:
             return bool(busy if scope is None else busy.difference(scope.running, scope.queued))
 
     def _run_each(self, keys: Sequence[int], *, early: bool = False) -> Steps[None]:
+        """Run these tasks. The outermost call opens a scope, and also runs the tasks that are queued in it."""
         scope = _current_scope()
         if scope is not None:
             for key in keys:
@@ -184,11 +188,15 @@ class TaskRuns:
                     return
                 handler, batch = tasks.handler_of(key), tasks.batch_of(key, scope.queued)
                 pending = {task_key: task for task_key in batch or [key] if (task := tasks.begin(task_key)) is not None}
-            while pending:  # checks may come before the run
+            # `pending` has each task's next step: its run, or first a check of whether an earlier run took effect.
+            while pending:
+                # A check has its own handler name and runs alone, as does a task without a batch handler. If there is
+                # no such step, `single` is None and all pending tasks run as one batch.
                 single = next(
                     (task_key for task_key, task in pending.items() if not batch or task.handler != handler), None
                 )
-                chosen, claimed = list(pending) if single is None else [single], list(pending)
+                chosen = list(pending) if single is None else [single]
+                claimed = list(pending)
                 scope.running.update(claimed)
                 try:
                     outcomes = yield list(pending.values()) if single is None else pending[single]
@@ -201,6 +209,7 @@ class TaskRuns:
                 finally:
                     scope.running.difference_update(claimed)
                 with self._lock:
+                    # `ended` returns the task's next step, or None if its attempt is over.
                     next_steps = pending | dict(zip(chosen, map(tasks.ended, chosen, outcomes), strict=True))
                 pending = {task_key: task for task_key, task in next_steps.items() if task is not None}
             with self._lock:
@@ -210,7 +219,7 @@ class TaskRuns:
                 self._cluster.recurring.fire()  # a firing may have waited for the end of this run
                 if self.at_once:
                     scope.queued.extend(tasks.take_due())
-            early = False
+            early = False  # a retry must be due
 
 
 def _current_scope() -> _RunScope | None:

@@ -1,8 +1,9 @@
-"""Validates the guarantee that a submit requests instead of its handler's.
+"""Validates the delivery guarantee that a submit requests instead of its handler's.
 
-A submit may only override at-least-once, with either of the other guarantees. The option is stored only if it changes
-something, which keeps most records short. The node that runs the task validates it again, against its own version of
-the handler.
+A submit may only override at-least-once, with at-most-once or exactly-once. The latter needs a handler with a *check*,
+a function that tells whether an earlier run took effect. The option is stored in the task's record (its envelope) only
+if it changes something, which keeps most records short. The node that runs the task validates it again, against its own
+version of the handler.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ def parse_guarantee(text: str) -> Guarantee:
 
 
 def guarantee_options(handler: Handler | None, default: Guarantee, wanted: str) -> dict[str, str]:
-    """Return the envelope options for a submit that requests the guarantee `wanted`, or "" for no override.
+    """Return the envelope options for a submit that requests the guarantee `wanted` ("" means no override).
 
     `default` applies if the handler declares no guarantee. `handler` is None if only other nodes have it, and they
     validate the request. Raises `Refused` if the handler does not allow the guarantee or lacks a required check.

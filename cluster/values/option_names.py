@@ -10,11 +10,9 @@ from functools import lru_cache
 
 from quorate.cluster.values.task import TASK_OPTIONS
 
-OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at"}
-NOT_SUBMIT_KEYWORDS = {
-    "tenant",
-    "order_key",
-}  # not options in version 0.1, so as keywords of `submit` they stay arguments
+OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at"}  # callers write `at` for the field `at_ms`
+# These were not options in version 0.1, so as keywords of `submit` they are still passed to the handler.
+NOT_SUBMIT_KEYWORDS = {"tenant", "order_key"}
 _HANDLER_OPTION_HINT = "it is an option of the handler: use @handler({}=...)"
 HINTS = {
     "countdown": "did you mean 'delay_s'?",
@@ -28,9 +26,8 @@ HINTS = {
     "retries": _HANDLER_OPTION_HINT.format("retry"),
     "timeout": _HANDLER_OPTION_HINT.format("timeout_s"),
 }
-SUGGESTED = sorted(
-    name for name in OPTIONS - NOT_SUBMIT_KEYWORDS if len(name) > 4
-)  # shorter names resemble too many words
+# The options that may be suggested. Shorter names resemble too many words.
+SUGGESTED = sorted(name for name in OPTIONS - NOT_SUBMIT_KEYWORDS if len(name) > 4)
 SIMILARITY_MIN = 0.85
 
 
@@ -39,5 +36,5 @@ def meant_option(name: str) -> str:
     """Return a hint for an argument with this name, or "" if it does not look like an option."""
     if name in HINTS:
         return HINTS[name]
-    close = get_close_matches(name, SUGGESTED, 1, SIMILARITY_MIN)
+    close = get_close_matches(name, SUGGESTED, n=1, cutoff=SIMILARITY_MIN)
     return f"did you mean {close[0]!r}?" if close else ""

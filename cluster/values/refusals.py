@@ -1,4 +1,8 @@
-"""Validates a submitted task, and encodes it as an envelope. Every node gets the same result."""
+"""Validates a submitted task, and encodes it as an envelope (its Kafka record). Every node gets the same result.
+
+A *refusal* is a `Submitted` with an error; the `refuse_` functions return None if they find no fault. A task's *key* is
+its integer ID, its *unique value* is an idempotency key, and tasks that share an *order key* run in submit order.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 
-UNIQUE_CHARACTERS_MAX = 1000  # the ledger allows 1024, including a prefix
+UNIQUE_CHARACTERS_MAX = 1000  # the replicated state allows 1024, including a prefix
 ORDER_KEY_CHARACTERS_MAX = 1000
 BEHIND_FAILURE = "the task was not submitted, because an earlier task with its order key failed"
 TENANT_BYTES = 8  # of a digest; among a million tenants, two share a queue with a chance of 1 in 40 million
@@ -35,7 +39,7 @@ SIMILARITY_MIN = 0.7  # the least similarity for a suggestion; 1.0 means identic
 
 def no_handler(name: str, known: Collection[str], when: str = "") -> str:
     """Return the message for an unknown handler, suggesting a similar name. `when` is "now" if it may appear later."""
-    near = get_close_matches(name, known, 1, SIMILARITY_MIN)
+    near = get_close_matches(name, known, n=1, cutoff=SIMILARITY_MIN)
     hint = f"; did you mean {near[0]!r}?" if near else ""
     return f"no node has a handler {name!r}{when and ' '}{when}; there are: {', '.join(sorted(known)) or 'none'}{hint}"
 
@@ -51,6 +55,7 @@ def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitt
 
 
 def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
+    """Return a refusal if the task's unique value, order key, delay or expiry is invalid."""
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
@@ -93,7 +98,7 @@ def behind_failure(key: int, code: str = "unavailable", retry_after_s: float = 0
 def unique_until_ms(task: NewTask, due_ms: int) -> int:
     """Return the time until which the task's unique value stays taken even though the task has ended."""
     if task.unique_for_s <= UNIQUE_LEAST_S:
-        return 0  # not its due time: a delayed task that is cancelled ends long before that
+        return 0  # free it as soon as the task ends, which for a cancelled task can be long before `due_ms`
     return due_ms + int(task.unique_for_s * 1000)
 
 
@@ -126,7 +131,10 @@ def tenant_digest(tenant: str) -> str:
 def encode_new_task(
     task: NewTask, options: Mapping[str, str | int | bytes], now_ms: int, expires_ms: int, *, with_tenant: bool = False
 ) -> bytes:
-    """Return the task's envelope. `with_tenant` is for records that have no header. Raises `RecordError`."""
+    """Return the task's envelope. Raises `RecordError`.
+
+    `with_tenant` stores the tenant in the envelope, for records that have no queue header to carry it.
+    """
     if len(task.arguments) > PAYLOAD_BYTES_MAX:
         raise RecordError(
             f"a task of handler {task.handler!r} has {len(task.arguments)} bytes of arguments, but the limit is "
@@ -148,7 +156,7 @@ def encode_new_task(
             )
         options = {**options, METADATA: task.metadata}
     if not options:
-        return encode_task(task.handler, task.kind, task.arguments, 0, now_ms)
+        return encode_task(task.handler, task.kind, task.arguments, after=0, submitted_ms=now_ms)
     return encode_envelope(
         Envelope(handler=task.handler, kind=task.kind, arguments=task.arguments, submitted_ms=now_ms, options=options)
     )

@@ -1,8 +1,8 @@
-"""The definition of a schedule, and its policies for missed and overlapping firings.
+"""The definition of a schedule, and its policies for missed and overlapping firings (occurrences).
 
-The same plain value travels from the client to the ledger. The receiving node validates it with `checked`
-(`engine/schedules/schedule_check.py`) before it proposes it. Replicas therefore agree even if their libraries accept
-different cron expressions or time zones.
+The same plain value travels from the client into the state that Raft replicates. The receiving node validates it with
+`checked` (`engine/schedules/schedule_check.py`) before it proposes it, and replicas do not validate it again. They
+therefore agree even if their libraries accept different cron expressions or time zones.
 """
 
 from __future__ import annotations
@@ -81,12 +81,12 @@ def cron_warnings(cron: str) -> list[str]:
     warnings = []
     for text, (unit, period, size) in zip(cron.split(), _CRON_FIELDS, strict=False):
         for found in re.finditer(r"(?:^|,)((\*|\w+-\w+|\w+)/(\d{1,9}))", text):
-            step = int(found[3])
-            is_uneven = found[2] == "*" and unit != "day" and step and size % step  # months differ in length anyway
+            expression, span, step = found[1], found[2], int(found[3])  # such as "*/45", "*" and 45
+            is_uneven = span == "*" and unit != "day" and step and size % step  # months differ in length anyway
             if step > size or is_uneven:
                 effect = f"it matches only once per {period}" if step > size else "the last gap is shorter"
                 warnings.append(
-                    f"{found[1]!r} does not mean every {step} {unit}s: cron restarts the count each {period}, so "
+                    f"{expression!r} does not mean every {step} {unit}s: cron restarts the count each {period}, so "
                     f"{effect}. For a fixed interval use --every (every_s in Python)"
                 )
     return warnings

@@ -1,7 +1,8 @@
 """The settings of one node, as an immutable value that is validated before anything starts.
 
 Each field of `NodeSettings` is the single definition of a setting. The flags of `quorate node`, the `QUORATE_*`
-variables and the keys of the config file are derived from it (`cli/derived_options.py`).
+variables and the keys of the config file are derived from it (`cli/derived_options.py`). `about` attaches a field's
+help text and the rules that `_check` enforces.
 """
 
 from __future__ import annotations
@@ -287,7 +288,7 @@ class NodeSettings:
         access = kafka_access(self.kafka, self.kafka_config, self.kafka_properties)
         # The files may be pipes, so they are read only once.
         settings = replace(self, kafka=access.addresses, kafka_config=None, kafka_properties=dict(access.properties))
-        settings.bound(settings.listen)
+        settings.bound(settings.listen)  # raises if `bind` is malformed
         for one in fields(settings):
             _check(f"--{one.name.replace('_', '-')}", getattr(settings, one.name), one.metadata)
         settings = replace(
@@ -316,7 +317,7 @@ class NodeSettings:
             return None
         advertised = f"{self.api.rpartition(':')[0]}:{self.submit_port}"
         bound = self.bound(advertised)
-        if bound == advertised:
+        if bound == advertised:  # `bind` does not apply to this port, so use the API's local host
             bound = f"{self.bound(self.api).rpartition(':')[0]}:{self.submit_port}"
         return bound, self.submit_port
 
@@ -326,14 +327,15 @@ class NodeSettings:
         return KafkaAccess.with_properties(self.kafka, self.kafka_properties)
 
     def _contradictions(self) -> Sequence[tuple[object, str]]:
+        """Return pairs of a condition, which is truthy if the settings are invalid, and its error message."""
         sources = (self.handlers, self.java, self.native, self.entry_points, self.plugins, self.http)
-        missing = [
+        missing_files = [
             (f"--{option}", file)
             for option, files in (("java", self.java), ("native", self.native))
             for file in files
             if not Path(file).is_file()
         ]
-        unnamed = [service for service in self.http if "=" not in service]
+        unnamed_services = [service for service in self.http if "=" not in service]
         return (
             (self.api == self.listen, f"--api and --listen are both {self.api}: give them different ports"),
             (
@@ -349,7 +351,7 @@ class NodeSettings:
                 "/" in self.web_proxy_host or "," in self.web_proxy_host,
                 f"--web-proxy-host is {self.web_proxy_host!r}: give one host name, such as ops.example.com",
             ),
-            (unnamed, f"--http has {(unnamed or [''])[0]!r}: expected NAME=URL"),
+            (unnamed_services, f"--http has {(unnamed_services or [''])[0]!r}: expected NAME=URL"),
             (
                 self.join and not set(self.peers) - {self.listen},
                 "--join needs --peers: give the addresses of nodes in the cluster to join",
@@ -364,7 +366,7 @@ class NodeSettings:
                 self.plugin_key is not None and self.plugins is None,
                 "--plugin-key needs --plugins: give the plugin directory",
             ),
-            (missing, "{} has {!r}: there is no such file".format(*(missing or [("", "")])[0])),
+            (missing_files, "{} has {!r}: there is no such file".format(*(missing_files or [("", "")])[0])),
             (
                 not self.prefix or not all(c.isalnum() or c in "._-" for c in self.prefix),
                 f"--prefix is {self.prefix!r}: use letters, digits, '.', '_' and '-'",
@@ -373,8 +375,10 @@ class NodeSettings:
 
 
 def _check(option: str, value: Any, rules: Mapping[str, Any]) -> None:
+    """Raise `SettingsError` if the value breaks one of the rules in its field's metadata."""
     if "is_address" in rules:
-        for address in value.split(",") if isinstance(value, str) and value else value or ():
+        addresses = value.split(",") if isinstance(value, str) and value else value  # text, a tuple or None
+        for address in addresses or ():
             _port(option, address)
     if "one_of" in rules and value not in rules["one_of"]:
         raise SettingsError(f"{option} is {value!r}: use one of {', '.join(rules['one_of'])}")
@@ -386,6 +390,7 @@ def _check(option: str, value: Any, rules: Mapping[str, Any]) -> None:
 
 
 def _port(option: str, address: str) -> int:
+    """Return the port of `host:port`, or raise `SettingsError` for an invalid address."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdigit() or not 0 < int(port) < 65536:
         raise SettingsError(f"{option} has {address!r}: expected host:port")

@@ -1,7 +1,8 @@
-"""The UUID form of a task key, for applications that expect task IDs to be UUIDs.
+"""The UUID form of a task key (its integer ID), for applications that expect task IDs to be UUIDs.
 
-It is a version 8 UUID. Its last 16 free digits are the key, so finding the task needs no lookup. Its first 14 are a
-salt that the submitter draws, because every cluster issues the same keys and applications keep IDs in unique columns.
+It is a version 8 UUID, which leaves 30 hex digits free. The last 16 are the key, so finding the task needs no lookup.
+The first 14 are a salt that the submitter draws, because every cluster issues the same keys and applications keep IDs
+in unique columns.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import re
 
 SALT_BITS = 56
 _NO_SALT = int.from_bytes(b"quorate")
+# The first three groups are the salt, and the last three are the key. The two 8s are the UUID's version and variant.
 _UUID = re.compile(
     r"([0-9a-f]{8})-?([0-9a-f]{4})-?8([0-9a-f]{2})([0-7])-?8([0-9a-f]{3})-?([0-9a-f]{12})", re.IGNORECASE
 )

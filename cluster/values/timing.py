@@ -1,7 +1,7 @@
 """Parses and validates a task's delay, start time and expiry.
 
-A delayed task waits in the delay tiers (`delay_tiers.py`) until it is due, by the clock of the node that holds it then.
-It then either runs ahead of the queued tasks in its lane, or is requeued like a new task.
+A delayed task waits in Kafka (`delay_tiers.py`) until it is due, by the clock of the node that holds it then. It then
+either runs ahead of the queued tasks, or is requeued like a new task (`WhenDue`).
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def wall_ms(at: datetime) -> int:
         )
     if at < _EPOCH:
         raise Refused(f"at={at.isoformat()} is before 1970")
-    return -((_EPOCH - at) // timedelta(milliseconds=1))
+    return -((_EPOCH - at) // timedelta(milliseconds=1))  # floor division of the negated value rounds up
 
 
 def find_zone(name: str) -> ZoneInfo:
@@ -65,6 +65,7 @@ def read_moment(text: str, zone: str = "") -> datetime:
         return found
     if not zone.strip():
         raise Refused(f"{text} has no time zone: write {_iso(found)}+01:00, or {_iso(found)}Z for UTC")
+    # The two folds have different offsets only in the hour that a clock change skips or repeats.
     first, second = (found.replace(tzinfo=find_zone(zone.strip()), fold=fold) for fold in (0, 1))
     if first.utcoffset() != second.utcoffset():
         raise Refused(
@@ -106,6 +107,6 @@ def _due_ms(task: NewTask, now_ms: float) -> int:
     if task.when_due not in tuple(WhenDue):
         raise Refused(f"when_due {task.when_due[:40]!r}: use one of {', '.join(WhenDue)}")
     rest_s = task.delay_s or (task.at_ms - now_ms) / 1000
-    if not rest_s <= DUE_MAX_S or task.delay_s < 0:
+    if not rest_s <= DUE_MAX_S or task.delay_s < 0:  # `not <=` also rejects NaN
         raise Refused(f"a delay of {rest_s:g} s: use 0 to {DUE_MAX_S:g} s ({DUE_MAX_S / DAY_S:g} days)")
     return task.at_ms or due_ms(now_ms, task.delay_s)

@@ -3,6 +3,8 @@
 Each action takes a client, the request's parameters and the visitor's name, and yields messages for the browser. An
 action on many tasks reports its progress after each batch. It can be interrupted and started again: no task is retried
 twice.
+
+Tasks are identified by integer *keys*. In the functions that build actions, `outcome_text` completes the final message.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ async def cancel(client: AsyncClient, params: Parameters, who: str) -> Messages:
 
 
 async def cancel_delayed(client: AsyncClient, params: Parameters, who: str) -> Messages:
+    """Cancel the delayed tasks of one handler, or of all handlers, in batches."""
     handler, done = str(params.get("handler", "")), set[int]()
     while keys := [
         task.key for task in (await client.delayed(handler, limit=BATCH_KEYS)).tasks if task.key not in done
@@ -43,15 +46,17 @@ async def cancel_delayed(client: AsyncClient, params: Parameters, who: str) -> M
 
 async def run_now(client: AsyncClient, params: Parameters, who: str) -> Messages:
     errors = Counter(one.error for one in await client.run_now(_keys(params), who=who))
-    due = errors.pop("", 0)
+    due = errors.pop("", 0)  # an empty error means success
     yield f"{due:,} due now" + "".join(
         f"; {occurrences:,} unchanged: {error}" for error, occurrences in errors.most_common(3)
     )
 
 
 def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
+    """Return the action that retries or discards dead tasks, which are selected by `names` or by a `filter`."""
+
     async def settle(client: AsyncClient, params: Parameters, who: str) -> Messages:
-        names = _texts(params, "names")
+        names = _texts(params, "names")  # each is a task key or a record's "PARTITION:OFFSET"
         if names:
             chosen = DeadFilter(
                 keys=tuple(key_of(name) for name in names if ":" not in name),
@@ -65,10 +70,10 @@ def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, 
         async for page in client.settle_dead(verb, chosen, who=who):
             count += sum(not task.error for task in page.tasks)
             errors.update(task.error for task in page.tasks if task.error)
-            new_keys = [*new_keys, *(task.new_key for task in page.tasks if task.new_key and not task.error)][
-                :NEW_KEYS_SHOWN
-            ]
+            new_keys += [task.new_key for task in page.tasks if task.new_key and not task.error]
+            del new_keys[NEW_KEYS_SHOWN:]
             yield f"{count:,} {outcome_text}; {page.looked:,} of {page.total:,} records searched"
+        # A retry is a new task. Name the new tasks only if all of them fit.
         new_tasks = " as " + ", ".join(f"task {key}" for key in new_keys) if 0 < len(new_keys) == count else ""
         failures = "".join(f"; {occurrences:,} failed: {error}" for error, occurrences in errors.most_common(3))
         yield f"{count:,} {outcome_text}{new_tasks}{failures}"
@@ -77,6 +82,11 @@ def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, 
 
 
 def _doubt_action(decision: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
+    """Return the action that applies `decision` to tasks in doubt, for which it is unknown whether they took effect.
+
+    It covers the given `keys`, or else all such tasks, optionally of one `handler`.
+    """
+
     async def resolve(client: AsyncClient, params: Parameters, who: str) -> Messages:
         if params.get("keys"):
             yield await resolve_keys(client, _keys(params), who)
@@ -102,6 +112,8 @@ def _doubt_action(decision: str, outcome_text: str) -> Callable[[AsyncClient, Pa
 
 
 def _limit_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
+    """Return the action that limits, pauses, resumes or purges a `subject`, such as "handler:NAME"."""
+
     async def change(client: AsyncClient, params: Parameters, who: str) -> Messages:
         subject = _text(params, "subject")
         if verb == "set":

@@ -1,4 +1,4 @@
-"""Admits HTTP requests and reads their bodies, for the web UI and the HTTP API."""
+"""Authenticates and authorizes HTTP requests and reads their bodies, for the web UI and the HTTP API."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.cluster.node.node import Node
 from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.web.page_access import PageAccess, Refusal, Visitor
 
-BODY_S = 30.0
+BODY_S = 30.0  # timeout for receiving a request body
 
 
 class Admission:

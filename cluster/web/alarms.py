@@ -1,4 +1,7 @@
-"""The alarms of the web UI: problems that need an operator's attention."""
+"""The alarms of the web UI: problems that need an operator's attention.
+
+They are derived from the nodes' status reports. A *lane* is one of four classes of tasks with similar cost.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlersView, LanesView, MachineView, NodeView
 from quorate.cluster.web.node_calls import NodeResponse
 
-STALL_S = 60.0
+STALL_S = 60.0  # a lane is stalled if a task has waited this long and none is running
 
 
 class Level(StrEnum):
@@ -23,7 +26,7 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
-    """One alarm. `page` names the page of the web UI that has the details."""
+    """One alarm. `page` names the page of the web UI that has the details, or is "" if there is none."""
 
     level: Level
     text: str
@@ -55,7 +58,8 @@ def _member_alarms(
     views = [response.value for response in nodes if response.value is not None]
     for finding in diagnose(views, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
         yield _alarm(Level.BAD if finding.is_wrong else Level.ODD, f"{finding.about}: {finding.sentence}", "")
-    if len(nodes) > len(views) == len(nodes) // 2 + 1:
+    quorum = len(nodes) // 2 + 1
+    if len(views) < len(nodes) and len(views) == quorum:
         yield _alarm(Level.BAD, "If one more node fails, the cluster loses its quorum.", "")
 
 
@@ -75,6 +79,7 @@ def _lane_alarms(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
 
 
 def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
+    # These counters are cluster-wide, so any node's will do.
     counters = next((response.value.counters for response in nodes if response.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
         text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."

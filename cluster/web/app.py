@@ -116,12 +116,15 @@ class WebApp:
         return JSONResponse(_session_json(self._admission.visitor(request)))
 
     def _with_visitor(self, endpoint: Endpoint) -> Callable[[Request], Awaitable[Response]]:
+        """Wrap an endpoint so that it requires read access and receives the authenticated user, the `Visitor`."""
+
         async def admitted(request: Request) -> Response:
             return await endpoint(request, self._admission.visitor(request))
 
         return admitted
 
     async def _live(self, request: Request, visitor: Visitor) -> Response:
+        """Stream updates of the page sections that `parts` names, as server-sent events."""
         names = request.query_params.get("parts", "").split(",")
         if not self._feeds.has_parts(names):
             raise HTTPException(404, "unknown name in the parts parameter")
@@ -130,13 +133,17 @@ class WebApp:
         return StreamingResponse(self._feeds.stream(names, visitor), headers=UNBUFFERED, media_type="text/event-stream")
 
     async def _list(self, request: Request, visitor: Visitor) -> Response:
+        """Answer one of the queries in `LISTS`, such as the dead tasks."""
         query = LISTS.get(request.path_params["name"])
         if query is None:
             raise HTTPException(404, "unknown list")
         return JSONResponse(await query(await self._calls.client(visitor), request.query_params))
 
     async def _act(self, request: Request) -> Response:
-        """Run an action and stream a JSON line per step, with "told" or "error". It may cover a million tasks."""
+        """Run an operator's action, such as a cancel, and stream its progress, because it may cover a million tasks.
+
+        Each line is a JSON object with a progress message in "told", or with an "error".
+        """
         visitor = self._admission.visitor(request, Role.OPERATE)
         params = await _body(request)
         act = ACTIONS.get(str(params.get("act")))
@@ -147,6 +154,7 @@ class WebApp:
         return StreamingResponse(self._stream_progress(messages), headers=UNBUFFERED, media_type="application/x-ndjson")
 
     async def _stream_progress(self, messages: Messages) -> AsyncIterator[str]:
+        """Yield the action's messages as JSON lines, then refresh the live data so that its effect is visible."""
         try:
             async for message in messages:
                 yield json.dumps({"told": message}) + "\n"

@@ -2,7 +2,7 @@
 
 A *part* is one section of that data, such as the lanes, and a *reader* is a connected browser. A part is built once for
 all its readers, and only while it has any. An expensive part is built less often, so that a cluster of fifty nodes
-costs this node no more than one of three. A slow reader skips intermediate states and gets the newest.
+costs this node no more than a cluster of three. A slow reader skips intermediate states and gets the newest.
 """
 
 from __future__ import annotations
@@ -87,6 +87,7 @@ class Feeds:
         try:
             sent: dict[str, str] = {}
             while not self._is_closed:
+                # Take the events before yielding, so that an update during a slow send is not missed.
                 update_events = [feed.updated for feed in feeds.values()]
                 for name, feed in feeds.items():
                     if feed.newest and feed.newest is not sent.get(name):
@@ -120,8 +121,9 @@ class Feeds:
             self._feeds.pop(name, None)
 
     async def _update_loop(self, feed: _Feed, part: Part, visitor: Visitor) -> None:
+        """Rebuild and publish a part until the task is cancelled. `visitor` is the part's first reader."""
         while True:
-            began_s = time.thread_time()
+            cpu_before_s = time.thread_time()
             try:
                 data = await part.make(visitor)
             except (QuorateError, ConsensusError, ExecutorError) as error:
@@ -131,6 +133,7 @@ class Feeds:
                 data = {"error": f"could not load this part of the page: {type(error).__name__}"}
             feed.publish(json.dumps({"at_ms": int(time.time() * 1000), **data}))
             feed.refresh_requested.clear()
+            cpu_used_s = time.thread_time() - cpu_before_s
             with suppress(TimeoutError):
-                async with asyncio.timeout(max(part.every_s, (time.thread_time() - began_s) / CPU_SHARE)):
+                async with asyncio.timeout(max(part.every_s, cpu_used_s / CPU_SHARE)):
                     await feed.refresh_requested.wait()

@@ -1,6 +1,7 @@
 """The lists and task details of the web UI, which are queried on request and limited in size and time.
 
-Keys are sent as strings, because JavaScript rounds integers of more than 53 bits.
+Task keys (IDs) are sent as strings, because JavaScript rounds integers of more than 53 bits. A *dead* task is in the
+dead-letter queue. A task is *in doubt* if it is unknown whether it took effect.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
 async def task(client: AsyncClient, params: QueryParams) -> Json:
     """Return everything that is known about one task."""
     key = key_of(params.get("key", ""))
-    zone = params.get("zone_s", "")
+    zone = params.get("zone_s", "")  # the browser's UTC offset in seconds
     zone_s = int(zone) if zone.removeprefix("-").isdecimal() and len(zone) < 7 else None
     view, status = await client.explain(key, zone_s=zone_s), await client.status(key)
     details: Json = {
@@ -85,9 +86,9 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
                 details["no_result"] = str(error)
         case TaskState.DEAD:
             async for page in client.dead(DeadFilter(keys=(key,)), with_arguments=True):
-                details |= next(({"dead": _dead_json(view)} for view in page.tasks), {})
-            if details.get("dead", {}).get("settled"):
-                details["whys"] = [why.sentence for why in view.whys if why.code != "advice"]  # it offers a retry
+                details |= next(({"dead": _dead_json(entry)} for entry in page.tasks), {})
+            if details.get("dead", {}).get("settled"):  # already retried or discarded, so omit the advice to retry
+                details["whys"] = [why.sentence for why in view.whys if why.code != "advice"]
         case TaskState.IN_DOUBT:
             async for doubts in client.doubts([key], with_tasks=True):
                 details |= next(({"doubt": _doubt_json(entry)} for entry in doubts.doubts), {})
@@ -97,12 +98,13 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
 async def dead(client: AsyncClient, params: QueryParams) -> Json:
     """Return the newest matching dead tasks among the `looked` of `total` records that were scanned in time."""
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
+    # A min-heap of the newest tasks, by time of death. The middle element is a counter that breaks ties.
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
     looked = total = 0
     async for page in client.dead(dead_filter(params), with_arguments=True):
         for view in page.tasks:
-            if (name := view.key or view.place) in seen:
+            if (name := view.key or view.place) in seen:  # an unreadable record has only a position
                 continue
             seen.add(name)
             (heappush if len(heap) < SHOWN_MAX else heappushpop)(heap, (view.died_ms, len(seen), view))
@@ -143,7 +145,7 @@ async def doubts(client: AsyncClient, params: QueryParams) -> Json:
         total = page.total
         if len(found) >= SHOWN_MAX:
             break
-    overtaken = await client.overtaken()
+    overtaken = await client.overtaken()  # runs that finished after their task had been taken over
     return {
         "tasks": [_doubt_json(view) for view in found[:SHOWN_MAX]],
         "total": total,

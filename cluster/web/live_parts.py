@@ -1,4 +1,8 @@
-"""Defines the live parts of the web UI: the calls that each one makes, and its update interval."""
+"""Defines the live parts of the web UI: the calls that each one makes, and its update interval.
+
+A *part* is one section of the page's data, which `feeds.py` streams to browsers. `call_all` makes the named RPC to
+every node with the credentials of the `visitor`, the logged-in user.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +32,14 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
 
     async def cluster(visitor: Visitor) -> Json:
         lanes = _values(await calls.call_all(visitor, "Lanes"))
+        # Every node reports the cluster's backlog, so use the most recent report.
         newest = max(lanes, key=lambda view: view.backlog_ms, default=None)
         return snapshots.cluster(await calls.call_all(visitor, "View"), () if newest is None else newest.backlog)
 
     async def history(visitor: Visitor) -> Json:
         began_ms = int(time.time() * 1000) - HOUR_MS
         runs = _values(await calls.call_all(visitor, "Runs", after_ms=began_ms))
-        # This is slow with fifty nodes, and must not block the probes.
+        # This is slow with fifty nodes, and must not block the health probes, which share this event loop.
         return await asyncio.to_thread(snapshots.history, runs)
 
     async def lanes(visitor: Visitor) -> Json:
@@ -44,6 +49,7 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
         return asdict(await (await calls.client(visitor)).queues())
 
     async def handlers(visitor: Visitor) -> Json:
+        # Only the totals per handler are needed, so `after_ms` is now, which leaves out the history.
         runs = _values(await calls.call_all(visitor, "Runs", after_ms=int(time.time() * 1000)))
         client = await calls.client(visitor)
         sources = _values(await calls.call_all(visitor, "Handlers"))
@@ -62,4 +68,5 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
 
 
 def _values(responses: Sequence[NodeResponse[Any]]) -> list[Any]:
+    """Return the values from the nodes that responded."""
     return [response.value for response in responses if response.value is not None]

@@ -1,7 +1,9 @@
-"""A node's Prometheus and OpenMetrics metrics (shell: it reads a clock).
+"""A node's Prometheus and OpenMetrics metrics.
 
 No state is kept here: each scrape reads the node's existing counters. Per-node metrics can be summed across nodes.
 Cluster-wide metrics say so in their help text; every node reports them, so aggregate them with the maximum.
+
+The *ledger* is the state that Raft replicates, and a *lane* is one of four classes of tasks with similar cost.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, Q
 from quorate.executor.histogram import EDGES_S
 
 STALE_S = 30.0  # an older backlog is omitted, because it would mislead an autoscaler
-QUEUES_MAX = 200  # the handlers with the most tasks
+QUEUES_MAX = 200  # queue metrics cover only this many handlers, those with the most tasks
 
 HANDLER_COUNTERS = {
     "submitted": "Tasks accepted by this node.",
@@ -38,6 +40,7 @@ HANDLER_COUNTERS = {
     "retried": "Failed runs that will be retried.",
     "dead": "Tasks that failed permanently.",
 }
+# The metric name and help text, by the name of the node's counter.
 DISPATCH_COUNTERS = {
     "passed_on": ("quorate_lent_tasks", "Tasks that this node lent to other nodes."),
     "borrowed": ("quorate_borrowed_tasks", "Tasks that this node borrowed from other nodes."),
@@ -65,6 +68,8 @@ class NodeMetrics:
 
 
 class _NodeCollector(Collector):
+    """Builds the metrics on each scrape from the status reports of `answers`, the local node."""
+
     def __init__(self, answers: NodeApi) -> None:
         self._answers = answers
 
@@ -161,6 +166,7 @@ def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
             f"Estimated time for one worker to finish the backlog, for autoscalers; 0 only when idle. {CLUSTER}",
             sum(entry.work_s for entry in view.backlog),
         )
+    # A worker's form is how it runs tasks: "process", "threads" or "loop".
     workers = GaugeMetricFamily("quorate_workers", "Worker processes of this node.", labels=["form"])
     memory = GaugeMetricFamily(
         "quorate_workers_memory_bytes", "Resident memory of the worker processes.", labels=["form"]
@@ -226,6 +232,7 @@ def _run_metrics(view: RunsView) -> Iterator[Metric]:
 def _add_histogram(
     family: HistogramMetricFamily, handler_runs: HandlerRunsView, counts: Sequence[int], sum_s: float
 ) -> None:
+    """Add one handler's histogram, converting its counts per bucket to Prometheus's cumulative counts."""
     buckets, cumulative = [], 0
     for edge_s, count in zip((*map(str, EDGES_S), "+Inf"), counts, strict=True):
         cumulative += count

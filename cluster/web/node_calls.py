@@ -24,9 +24,9 @@ from quorate.cluster.web.page_access import Visitor
 from quorate.consensus import TlsFiles
 from quorate.executor.remote_workers.access import Access
 
-NODE_TIMEOUT_S = 2.0
+NODE_TIMEOUT_S = 2.0  # for each node in `call_all`
 CACHE_S = 1.5
-TIMEOUT_S = 10.0
+TIMEOUT_S = 10.0  # for the calls of `client`
 MACHINES_EVERY_S = 60.0
 
 Value = TypeVar("Value")
@@ -50,9 +50,10 @@ class NodeCalls:
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         self._tls_files = files
         self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
+        # By token: a client, and the addresses with which it was created.
         self._clients: dict[str, tuple[Sequence[str], AsyncClient]] = {}
         self._machines: Sequence[MachineView] = ()
-        self._machines_until_s = 0.0
+        self._machines_until_s = 0.0  # the monotonic time of the next refresh
         self._cache: dict[tuple[Any, ...], tuple[float, asyncio.Task[Any]]] = {}
 
     async def local_view(self) -> NodeView:
@@ -82,7 +83,10 @@ class NodeCalls:
         return cached[1]
 
     def machines(self, visitor: Visitor) -> Sequence[MachineView]:
-        """Return the latest machine reports. They make each node query Kafka, so they are refreshed once a minute."""
+        """Return the nodes' latest reports on their hosts, without waiting.
+
+        They make each node query Kafka, so they are refreshed in the background, once a minute.
+        """
         now = time.monotonic()
         if now >= self._machines_until_s:
             self._machines_until_s = now + MACHINES_EVERY_S
@@ -107,7 +111,8 @@ class NodeCalls:
         }
         if key not in self._cache:
             self._cache[key] = now, asyncio.create_task(fetch())
-        return await asyncio.shield(self._cache[key][1])
+        _, shared_task = self._cache[key]
+        return await asyncio.shield(shared_task)  # one cancelled caller must not cancel it for the others
 
     async def _call_members(self, visitor: Visitor, name: str, fields: dict[str, Any]) -> list[NodeResponse[Any]]:
         call = CALLS[name]
@@ -133,6 +138,7 @@ class NodeCalls:
         return self._channels[visitor.token]
 
     def _access(self, token: str) -> Access | None:
+        """Return the credentials for a visitor's token. With TLS and no token, the node's certificate is used."""
         files = self._tls_files
         if files is None:
             return Access(token=token) if token else None

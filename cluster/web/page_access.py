@@ -37,6 +37,8 @@ class Visitor:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refusal:
+    """A refused request: the HTTP status and the message."""
+
     status: int
     why: str
 
@@ -85,6 +87,7 @@ class PageAccess:
         return Visitor(name=caller.name, role=caller.role, token=token)
 
     def _anonymous(self, headers: Mapping[str, str], address: str, http_version: str) -> Visitor | Refusal:
+        """Decide about a request when no tokens are configured."""
         # Proxy headers cannot excuse an unknown host name, because a page that rebinds its name can send them too.
         if self._is_local and _host_name(headers.get("host", "")) not in self._host_names:
             why = (
@@ -104,6 +107,7 @@ def is_https(scheme: str, headers: Mapping[str, str]) -> bool:
 
 
 def _token(headers: Mapping[str, str]) -> str:
+    """Return the bearer token, or else the token in the cookie, or ""."""
     scheme, _, token = headers.get("authorization", "").partition(" ")
     if scheme.lower() == SCHEME:
         return token.strip()

@@ -1,4 +1,8 @@
-"""Combines the nodes' responses into JSON data for the live parts of the web UI."""
+"""Combines the nodes' responses into JSON data for the live parts of the web UI.
+
+A *lane* is one of four classes of tasks with similar cost, and a *label* is the lane that a node has measured for a
+handler. A *source* is a place from which handlers are loaded, such as a module or a plugin.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +26,8 @@ from quorate.cluster.web.node_calls import NodeResponse
 from quorate.executor.histogram import Histogram
 
 Json = dict[str, Any]
-LONGEST_MAX = 20
-REASONS_MAX = 100
+LONGEST_MAX = 20  # longest-running tasks that are shown
+REASONS_MAX = 100  # scheduling decisions that are shown
 
 
 def cluster(nodes: Sequence[NodeResponse[NodeView]], backlog: Sequence[BacklogView]) -> Json:
@@ -80,7 +84,12 @@ def history(runs: Iterable[RunsView]) -> Json:
 
 
 def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
+    """Return the load of each lane, the longest-running tasks, the workers and recent scheduling decisions.
+
+    "beside" is the backlog outside the lanes, such as delayed tasks. "away" lists the nodes that did not respond.
+    """
     available = [response.value for response in views if response.value is not None]
+    # Every node reports the cluster's backlog, so use the most recent report.
     newest = max(available, key=lambda view: view.backlog_ms, default=None)
     backlog = {one.lane: one for one in (() if newest is None else newest.backlog)}
     reasons = sorted(
@@ -123,6 +132,7 @@ def _workers(view: LanesView) -> list[Json]:
 
 
 def _lane(lane: str, views: Sequence[LanesView], backlog: BacklogView | None) -> Json:
+    """Sum one lane's load across the nodes."""
     parts = [(view.node, part) for view in views for part in view.lanes if part.lane == lane]
     return {
         "lane": lane,
@@ -168,6 +178,7 @@ def handlers(
             }
             for name in sorted(declared | parts.keys())
         ],
+        # Tasks without a handler, and renames, are cluster-wide, so any node's report will do.
         "waiting": [asdict(one) for one in (sources[0].waiting if sources else ())],
         "renames": [asdict(one) for one in (sources[0].renames if sources else ())],
         "sources": _sources(sources),
@@ -187,6 +198,7 @@ def _sources(views: Sequence[HandlersView]) -> list[Json]:
 
 
 def _sums(parts: Sequence[HandlerRunsView]) -> Json:
+    """Add up one handler's counters and histograms from all nodes."""
     runs, waits = Histogram(), Histogram()
     for part in parts:
         runs.include(Histogram(part.run_counts, part.run_sum_s))

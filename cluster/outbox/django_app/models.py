@@ -8,7 +8,10 @@ from quorate.cluster.outbox.outbox_table import TABLE
 
 
 class Row(models.Model):  # type: ignore[misc]
-    """The columns of `OutboxTable.create`. The outbox itself reads and writes them with SQL."""
+    """One task that awaits submission. `OutboxRow` in `outbox_table.py` documents the columns.
+
+    The outbox itself reads and writes them with SQL, so they must match `OutboxTable.create`.
+    """
 
     id = models.CharField(max_length=32, primary_key=True)
     format = models.IntegerField()

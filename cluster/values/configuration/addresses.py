@@ -25,9 +25,9 @@ def bound_address(bind: str, address: str) -> str:
     advertised_host, _, advertised_port = address.rpartition(":")
     host = advertised_host
     for part in filter(None, (each.strip() for each in bind.split(","))):
-        port, is_one_port, local = part.partition("=")
-        if not is_one_port:
-            host = f"[{part}]" if ":" in part and not part.startswith("[") else part
+        port, equals_sign, local = part.partition("=")
+        if not equals_sign:
+            host = f"[{part}]" if ":" in part and not part.startswith("[") else part  # IPv6 needs brackets
             continue
         local_host, _, local_port = local.rpartition(":")
         if not (port.isdecimal() and local_host and _is_port(local_port)):

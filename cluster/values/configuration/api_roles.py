@@ -16,13 +16,16 @@ TOKEN_CHARS_MIN = 16
 
 
 class Role(IntEnum):
+    """What a token permits. `ANYONE` marks calls that need no token."""
+
     ANYONE = 0
     READ = 1
     SUBMIT = 2
     OPERATE = 3
 
 
-# Calls that are not listed require OPERATE. SessionEnded needs no token, because the node verifies the report itself.
+# By RPC name. Calls that are not listed require OPERATE. SessionEnded reports that another node has stopped. It needs
+# no token, because the receiving node verifies the report itself.
 REQUIRED_ROLES = {
     "SessionEnded": Role.ANYONE,
     **dict.fromkeys(("Submit", "Reserve", "Cancel", "FreeUnique"), Role.SUBMIT),
@@ -36,6 +39,8 @@ REQUIRED_ROLES = {
 
 @dataclass(frozen=True, slots=True)
 class Caller:
+    """One line of the token file."""
+
     name: str
     role: Role
     token: str = field(repr=False)
@@ -58,7 +63,7 @@ def read_callers(text: str, where: str) -> tuple[Caller, ...]:
         words = line.split()
         if not words or words[0].startswith("#"):
             continue
-        roles = {role.name.lower(): role for role in Role if role}
+        roles = {role.name.lower(): role for role in Role if role is not Role.ANYONE}
         if len(words) != 3 or words[0].lower() not in roles:
             raise SettingsError(
                 f"{where}, line {number}: expected ROLE NAME TOKEN, with {', '.join(roles)} as the role"

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Self
 
+# Properties whose names end like this hold secrets.
 SECRET_ENDS = (".password", ".secret", ".passphrase", ".pem", ".config")
 SECURITY_PREFIXES = ("security.", "sasl.", "ssl.")
 
@@ -33,7 +34,7 @@ class KafkaAccess:
     def client(self, own: Mapping[str, Any]) -> dict[str, Any]:
         """Return one client's configuration. The operator's properties override the caller's `own`.
 
-        `kafka_properties.py` has already refused any property on which a guarantee depends.
+        `kafka_properties.py` has already refused any property that could break a delivery guarantee.
         """
         return {**own, **dict(self.properties), "bootstrap.servers": self.addresses}
 
@@ -62,6 +63,7 @@ class KafkaAccess:
         return "this node's certificate" if self.protocol == "SSL" else "an anonymous user"
 
     def without_secrets(self, text: str) -> str:
+        """Return `text` with the values of secret properties masked."""
         for name, value in self.properties:
             if name.endswith(SECRET_ENDS) and value:
                 text = text.replace(value, "***")

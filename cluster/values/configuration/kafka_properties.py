@@ -1,4 +1,4 @@
-"""Parses and validates the Kafka client properties that operators set (pure, except for reading files).
+"""Parses and validates the Kafka client properties that operators set.
 
 Properties come from a Java properties file, a table in the node's config file, and the environment. They use
 librdkafka's names, which mostly match Java's. Java-only forms, such as `sasl.jaas.config`, are translated.
@@ -31,6 +31,7 @@ IGNORED = (  # common in generated files, but only of use to Java clients or to 
     "sasl.login.callback.handler.class",
     "session.timeout.ms",
 )
+# The `name=value` options in `sasl.jaas.config`, and the librdkafka properties that they become.
 LOGIN = re.compile(r"""(\w+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;]+)""")
 LOGIN_NAMES = {
     "username": "sasl.username",
@@ -40,6 +41,7 @@ LOGIN_NAMES = {
     "scope": "sasl.oauthbearer.scope",
 }
 
+# The properties that operators may not set (`REFUSED`), with the reasons for the error message.
 _STORED = "nodes depend on it to know which records Kafka has stored"
 _GROUP = "nodes join no consumer group, and choose the groups that store their offsets"
 _OFFSETS = "an offset is committed only after a quorum has marked its task"
@@ -101,7 +103,9 @@ def overlaid(properties: Mapping[str, str], overrides: Mapping[str, str]) -> dic
     """Merge properties. `overrides` also overrides aliases and `.file` variants. Raises `SettingsError`."""
     merged = _translated(properties)
     for name, value in _translated(overrides).items():
-        merged.pop(name.removesuffix(".file") if name.endswith(".file") else f"{name}.file", None)
+        # `x.file` names a file that holds the value of `x`, so each of the two replaces the other.
+        counterpart = name.removesuffix(".file") if name.endswith(".file") else f"{name}.file"
+        merged.pop(counterpart, None)
         merged[name] = value
     return merged
 
@@ -114,8 +118,10 @@ def properties_of_environment(environment: Mapping[str, str]) -> dict[str, str]:
     found: dict[str, str] = {}
     for variable, value in environment.items():
         name = variable.removeprefix(ENVIRONMENT)
-        if name in (variable, "CONFIG") or not value or KUBERNETES_VARIABLE.fullmatch(name):
+        has_prefix = name != variable
+        if not has_prefix or name == "CONFIG" or not value or KUBERNETES_VARIABLE.fullmatch(name):
             continue
+        # Underscores stand for dots, except in librdkafka's `log_level`.
         found["log_level" if name == "LOG_LEVEL" else _checked_name(name.lower().replace("_", "."), variable)] = value
     return found
 
@@ -144,6 +150,7 @@ def read_properties_file(path: Path) -> dict[str, str]:
         raise SettingsError(f"--kafka-config {path} {error}") from None
     found: dict[str, str] = {}
     for number, line in _logical_lines(text):
+        # The name ends at the first unescaped "=", ":" or space, and the rest is the value.
         parts = re.fullmatch(r"((?:[^\\=:\s]|\\.)+)(?:\s*[=:]\s*|\s+|$)(.*)", line, re.DOTALL)
         if parts is None:
             raise SettingsError(f"--kafka-config {path}, line {number} is not a property: expected name=value")
@@ -160,7 +167,7 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
         if not pending and (not line or line[0] in "#!"):
             continue
         first = first if pending else number
-        if (len(line) - len(line.rstrip("\\"))) % 2:
+        if (len(line) - len(line.rstrip("\\"))) % 2:  # an odd number of backslashes continues the line
             pending += line[:-1]
             continue
         yield first, pending + line
@@ -170,6 +177,8 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _unescaped(text: str) -> str:
+    """Resolve the backslash escapes of a Java properties file."""
+
     def plain(found: re.Match[str]) -> str:
         code, letter = found.groups()
         return chr(int(code, 16)) if code else {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}.get(letter, letter)

@@ -1,8 +1,8 @@
 """A checkpoint: the unfinished tasks of a partition, so that a new owner need not read its whole backlog again.
 
-The owner writes checkpoints into the partition itself, so they are truncated and deleted together with the records that
-they describe. The metadata of the committed offset points to the latest one. A checkpoint only says that certain
-offsets are finished, which stays true, so an outdated one is harmless.
+The *owner* is the node that consumes the Kafka partition. It writes checkpoints into the partition itself, so they are
+truncated and deleted together with the records that they describe. The metadata of the committed offset points to the
+latest one. A checkpoint only says that certain offsets are finished, which stays true, so an outdated one is harmless.
 
 Layout of each record: `QC`, a version byte, then msgpack `[id, piece, pieces, bytes]`. The bytes of all pieces form the
 zlib-compressed msgpack array `[position, finished_bytes, [[queue, since_ms, record_bytes, offsets], ...]]`, where
@@ -29,7 +29,10 @@ PIECE_BYTES = 500_000
 
 
 class OpenOffsets(NamedTuple):
-    """The unfinished tasks of one queue. `since_ms` is the age of the oldest, and `record_bytes` their mean size."""
+    """The unfinished tasks of one queue, that is, with the same handler, priority and so on.
+
+    `since_ms` is the wall-clock time since which the oldest has waited, and `record_bytes` is their mean size.
+    """
 
     queue: QueueId
     since_ms: int
@@ -40,7 +43,8 @@ class OpenOffsets(NamedTuple):
 class Checkpoint(NamedTuple):
     """All tasks below `position` are finished, except for those in `queues`.
 
-    `finished_bytes` estimates the size of the finished records that lie behind the oldest unfinished one.
+    `finished_bytes` estimates the size of the finished records that Kafka must keep because an older one is
+    unfinished.
     """
 
     position: int
@@ -80,8 +84,8 @@ def parse_pointer(metadata: str) -> Pointer | None:
 
 def encode_checkpoint(checkpoint: Checkpoint, checkpoint_id: int) -> list[bytes]:
     """Return the values of the records to write."""
-    rows = [[*one[:3], one.offsets.serialize()] for one in checkpoint.queues]
-    data = zlib.compress(msgpack.packb([checkpoint.position, checkpoint.finished_bytes, rows]), 1)
+    rows = [[one.queue, one.since_ms, one.record_bytes, one.offsets.serialize()] for one in checkpoint.queues]
+    data = zlib.compress(msgpack.packb([checkpoint.position, checkpoint.finished_bytes, rows]), level=1)
     parts = [data[start : start + PIECE_BYTES] for start in range(0, len(data), PIECE_BYTES)]
     return [HEAD + msgpack.packb([checkpoint_id, number, len(parts), part]) for number, part in enumerate(parts)]
 
@@ -102,6 +106,7 @@ def decode_checkpoint(pieces: Sequence[Piece]) -> Checkpoint:
     """Join all pieces of a checkpoint, each given once and in any order. Raises `RecordError`."""
     try:
         inflater = zlib.decompressobj()
+        # Pieces sort by number. The limit on the decompressed size protects against damaged data.
         data = inflater.decompress(b"".join(piece.data for piece in sorted(pieces)), 2 * INDEX_BYTES_MAX)
         if not inflater.eof:
             raise ValueError("incomplete")

@@ -2,8 +2,8 @@
 
 A *dead record* is msgpack `[reason, original record, details]`; older ones have no details. A *settlement* is a msgpack
 map with the same Kafka key, written when an operator retries the task under a new key or discards it. It follows the
-dead record in the same partition, so both are replicated, retained and restored together. A dead key is final, so a
-single settlement is final too.
+dead record in the same partition, so both are replicated, retained and restored together. A task that is dead never
+runs again under its key (its ID), so one settlement is all that it needs.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Verb(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settlement:
-    """A retry or discard. `place` is the dead record's "PARTITION:OFFSET", the only ID of an unreadable record."""
+    """A retry or discard. `place` is the dead record's "PARTITION:OFFSET", which identifies it even without a key."""
 
     verb: Verb
     place: str

@@ -1,7 +1,8 @@
 """The encoding of a delayed task: two magic bytes, a version byte, then msgpack `[due_ms, queue, envelope]`.
 
-Only tasks with the priority `due` need version 2. All others are written as version 1. The lane is not stored: it is
-chosen when the task is due, from the handler's label at that time.
+The *envelope* is the encoded task, and `queue` is its priority. `PRIORITIES` are those that a submit can choose, and
+`QUEUES` adds `due`, which runs ahead of them all. Only tasks with the priority `due` need version 2. All others are
+written as version 1. The task's lane (its cost class) is not stored: it is chosen when the task is due.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ MAGIC = b"QD"
 VERSION = 2
 VERSION_OF_PRIORITIES = 1
 HEADS = {queue: MAGIC + bytes([VERSION if queue == DUE else VERSION_OF_PRIORITIES]) for queue in QUEUES}
-KNOWN = {VERSION: QUEUES, VERSION_OF_PRIORITIES: PRIORITIES}
+KNOWN = {VERSION: QUEUES, VERSION_OF_PRIORITIES: PRIORITIES}  # the priorities that each version allows
 
 
 class Delayed(NamedTuple):
@@ -30,7 +31,11 @@ class Delayed(NamedTuple):
 
 
 def replacement_of(key: int, delayed: Delayed) -> str:
-    """Return the value that is bound in the ledger when an operator replaces this record with one that is due now."""
+    """Return the deduplication value that identifies a replacement of this record.
+
+    When an operator runs the task early, a copy that is due now is stored under this value. A node that finds the value
+    confirmed in the cluster's replicated state drops the original record.
+    """
     return f"now:{key}:{delayed.due_ms}:{zlib.crc32(delayed.value)}"
 
 

@@ -7,6 +7,8 @@ a worker without decoding user data.
 
 A node preserves options that it does not know. An option that a node must not ignore is a *duty*. It makes the record
 version 4, which older nodes refuse.
+
+The record's Kafka key is the task's *key*, its integer ID.
 """
 
 from __future__ import annotations
@@ -32,25 +34,25 @@ HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
 HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
 HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
 RETRY_OF = "retry_of"  # option: the key of the dead task that this task retries
-CLAIMED = "claimed"  # option: the task may have started elsewhere, so it is claimed before it runs
+CLAIMED = "claimed"  # option: the task may have started elsewhere, so a node must get exclusive rights to run it
 EXPIRES = "expires_ms"  # option and duty: the wall-clock time from which no run may start
 GUARANTEE = "guarantee"  # option: the guarantee that the submit requested, if it differs from the handler's
 ASKED = "asked"  # option of a renamed task that keeps its old guarantee: the one that its submit requested, or ""
 TENANT = "tenant"  # option: the digest of the tenant ID, wherever the record has no header that names its queue
-ORDER = "order"  # option: the digest of the order key, as a positive integer
+ORDER = "order"  # option: the digest of the order key, a positive integer; tasks that share one run in order
 FAILURES = "failures"  # option of a retry: the number of failed attempts per retry rule
 TRACE = "trace"  # option: the `traceparent` of the span that submitted it
 METADATA = "metadata"  # option: `NewTask.metadata`
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
 ZONES = "zones"  # option in the encoded record only: the arguments' time zones, kept apart for older nodes
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
-KIND_CHARACTERS_MAX = 100  # each kind gets its own label, so kinds must be names rather than data
+KIND_CHARACTERS_MAX = 100  # each kind is measured separately, so kinds must be names rather than data
 _KEY = struct.Struct(">Q")
-# Many records are decoded as one msgpack array, with a separator before each. The three bytes of a record's head parse
-# as three small integers.
-_ARRAY = struct.Struct(">BI")
-_FENCE = b"\xcf" + _KEY.pack(SEPARATOR)
-_BEFORE_EACH = tuple(enumerate([SEPARATOR, *HEAD]))
+# `decode_columns` joins many records into one msgpack array, with a random separator before each. The three bytes of a
+# record's head parse as three small integers, so each record is five elements: the separator, the head and the fields.
+_ARRAY = struct.Struct(">BI")  # the header of a msgpack array: the type byte 0xDD and the length
+_FENCE = b"\xcf" + _KEY.pack(SEPARATOR)  # the separator as a msgpack uint64
+_BEFORE_EACH = tuple(enumerate([SEPARATOR, *HEAD]))  # the position and value of the four elements before the fields
 KEY_MAX = 2**63 - 1
 _TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # W3C format
 
@@ -138,6 +140,7 @@ def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
 
 def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted_ms: int) -> bytes:
     """Encode a task without options. This fast path avoids building an `Envelope`."""
+    # Arguments that include time zones need the option `ZONES`.
     if arguments[:1] == MARKER and split_zones(arguments)[1]:
         return encode_envelope(
             Envelope(handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms)
@@ -146,6 +149,7 @@ def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted
 
 
 def _checked(handler: str, kind: str, body: bytes, more_bytes: int = 0) -> bytes:
+    """Return `body`, or raise `RecordError` if it or the kind is too long."""
     if len(body) > RECORD_BYTES_MAX + more_bytes:
         raise RecordError(
             f"task of handler {handler!r} is {len(body)} bytes, the limit is {RECORD_BYTES_MAX}: "
@@ -172,7 +176,8 @@ def decode_envelope(value: bytes | None) -> Envelope:
     except Exception as error:  # msgpack raises several unrelated classes for broken bytes
         raise RecordError(f"the record's envelope is damaged: {type(error).__name__}") from error
     options: dict[str, Any] = {}
-    match value[2], fields:  # `str() as kind` is 0.7 us faster than the positional pattern `str(kind)`
+    version = value[2]
+    match version, fields:  # `str() as kind` is 0.7 us faster than the positional pattern `str(kind)`
         case 3 | 4, [
             str() as handler,
             str() as kind,
@@ -206,7 +211,7 @@ def decode_columns(values: Sequence[bytes | None]) -> Columns | None:
     except Exception:  # `decode_envelope` will identify the damaged record
         return None
     if any(fields[at::5].count(value) != count for at, value in _BEFORE_EACH):
-        return None
+        return None  # a record has another version, or does not end where the next separator starts
     if any(afters):
         return None  # retries are decoded individually
     for column, expected in ((handlers, str), (kinds, str), (arguments, bytes), (afters, int), (submitted_ms, int)):

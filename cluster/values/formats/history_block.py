@@ -26,7 +26,7 @@ HEAD = MAGIC + bytes([VERSION])
 ERROR_BYTES_MAX = 500
 RUNS_MAX = 20_000  # per block
 BLOCK_BYTES_MAX = 900_000  # below the broker's default message size limit
-WAIT_MS_MIN = -(2**40)  # no clock skew explains a lower value
+WAIT_MS_MIN = -(2**40)  # the lowest plausible time from submit to end; no clock skew explains less
 COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # decompressed; no node writes more
 LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
@@ -37,17 +37,18 @@ class RunState(StrEnum):
     DONE = "done"
     FAILED = "failed"  # the task will be retried
     DEAD = "dead"
-    ABANDONED = "abandoned"
+    ABANDONED = "abandoned"  # an at-most-once task whose node was lost
     CANCELLED = "cancelled"
     EXPIRED = "expired"
-    IN_DOUBT = "in doubt"
+    IN_DOUBT = "in doubt"  # it is unknown whether the run took effect, so an operator must decide
 
 
 class EndedRun(NamedTuple):
     """One run of a task, or the end of a task that never ran.
 
-    `state` is a `RunState`, or a value from a newer version. `run_ms` is 0 if the run took less than a millisecond or
-    was not measured. `again_ms` is when the retry is due.
+    `key` is the task's ID, and `kind` an optional category of its handler's work. `state` is a `RunState`, or a value
+    from a newer version. `run_ms` is the run's duration, or 0 if it took less than a millisecond or was not measured.
+    `again_ms` is when the retry is due.
     """
 
     key: int
@@ -81,17 +82,18 @@ class HistoryBlock:
         """Decode the runs, in the order in which they ended. Raises `RecordError`."""
         try:
             inflater = zlib.decompressobj()
-            keys, handlers, kind_names, kinds, states, attempts, submitted, ended, run_ms, errors, again = (
-                msgpack.unpackb(inflater.decompress(self.columns, COLUMNS_BYTES_MAX), strict_map_key=False)
+            keys, handlers, kind_names, kinds, states, attempts, waits, ended, run_ms, errors, again = msgpack.unpackb(
+                inflater.decompress(self.columns, COLUMNS_BYTES_MAX), strict_map_key=False
             )
             ended_ms = list(accumulate(ended))
+            # The columns are in the order of `EndedRun`. Handlers, kinds and states are stored as indexes of names.
             rows = zip(
                 accumulate(keys),
                 map(self.handlers.__getitem__, self._column(handlers)),
                 map(kind_names.__getitem__, self._column(kinds)),
                 map(self.states.__getitem__, self._column(states)),
                 self._column(attempts),
-                (end - waited for end, waited in zip(ended_ms, submitted, strict=True)),
+                (end - waited for end, waited in zip(ended_ms, waits, strict=True)),  # submitted_ms
                 ended_ms,
                 self._column(run_ms),
                 strict=True,
@@ -106,6 +108,7 @@ class HistoryBlock:
         return runs
 
     def _column(self, column: int | list[int]) -> list[int]:
+        """Expand a constant column, which is stored as one number."""
         return [column] * self.count if isinstance(column, int) else column
 
 
@@ -127,7 +130,7 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
     """Encode one block. `runs` must not be empty."""
     keys, handlers, kinds, states, attempts, submitted, ended, run_ms, errors, again = zip(*runs, strict=True)
     handler_names, kind_names, state_names = (tuple(dict.fromkeys(names)) for names in (handlers, kinds, states))
-    waits = list(map(sub, ended, submitted))
+    waits = list(map(sub, ended, submitted))  # the submit time is stored as its distance from the end
     if min(waits) < WAIT_MS_MIN:  # another program wrote the task's record
         waits = [max(0, wait) for wait in waits]
     columns = (
@@ -140,6 +143,7 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
         waits,
         _differences(ended),
         _collapse_constant(run_ms),
+        # Errors and retry delays are rare, so they are stored as maps from the run's position.
         {at: error for at, error in enumerate(errors) if error} if any(errors) else {},
         {at: again_ms - ended[at] for at, again_ms in enumerate(again) if again_ms} if any(again) else {},
     )
@@ -155,7 +159,7 @@ def decode_block(value: bytes) -> HistoryBlock:
         raise RecordError(f"the record has history version {value[2:3].hex()}, this node reads version {VERSION}")
     try:
         fields: Any = msgpack.unpackb(value[3:])
-    except Exception as error:  # as above
+    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
         raise RecordError(f"a record of the history is damaged: {type(error).__name__}") from error
     match fields:
         case [

@@ -1,8 +1,10 @@
 """The records of the task topic: a header that names the task's queue, followed by its envelope.
 
 Layout: `QL`, a version byte, the length of the queue's fields in two bytes, the fields of `QueueId` as a msgpack array,
-and the envelope (`envelope.py`). All records of a queue start with the same bytes, so the owner of a partition can index
-a backlog without decoding it. The topic also holds checkpoints (`checkpoint.py`), which are not tasks.
+and the *envelope*, which is the encoded task (`envelope.py`). A *queue* is the tasks with the same handler, priority,
+lane (cost class), tenant and so on. All records of a queue start with the same bytes, so the node that consumes a
+partition can sort a backlog into queues without decoding it. The topic also holds checkpoints (`checkpoint.py`), which
+are not tasks.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from quorate.executor.retries import MISFIT
 MAGIC = b"QL\x01"
 CHECKPOINT_MAGIC = b"QC"
 FIXED_BYTES = len(MAGIC) + 2
-CALL_CHARACTERS_MAX = 500  # of argument names; a longer call is tried on any node
+CALL_CHARACTERS_MAX = 500  # of argument names in a header; a task with more is tried on any node
 HEADERS_CACHED = 4096
 
 
@@ -47,8 +49,10 @@ def header_of(queue: QueueId) -> bytes:
 
 
 def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
-    """Return the queue of a task that comes without a header, from a delay tier or a topic of an earlier version."""
+    """Return the queue of a task that comes without a header, from a delay topic or a topic of an earlier version."""
     options, call = envelope.options, None
+    # If the arguments did not fit one node's version of the handler, the queue records their shape, so that the task
+    # can go to a node whose version accepts them.
     if isinstance(failures := options.get(FAILURES), dict) and MISFIT in failures:
         call = call_shape(envelope.arguments)
         if call is not None and sum(len(str(name)) + 1 for name in call.names) > CALL_CHARACTERS_MAX:
@@ -63,7 +67,8 @@ def decode_queue(fields: Any) -> QueueId:
         case [str(handler), str(kind), str(priority), str(lane), str(tenant), bool(expires), call, *more] if (
             priority in QUEUES and lane in LANES
         ):
-            queue = QueueId(handler, kind, priority, lane, tenant, expires, None, more[:1] == [True])
+            is_ordered = more[:1] == [True]  # this field is optional
+            queue = QueueId(handler, kind, priority, lane, tenant, expires, call=None, ordered=is_ordered)
             match call:
                 case None:
                     return queue
@@ -89,6 +94,7 @@ def group_records(
     topic: str, offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]
 ) -> list[RecordGroup]:
     """Group a partition's consecutive records by queue. Checkpoints are omitted; other non-tasks are `UNREADABLE`."""
+    # Fast path: all records have the same header, so it is decoded once and cut off each.
     if values and values[0].startswith(MAGIC):
         header = values[0][: _header_size(values[0])]
         queue, _ = _decode_or_unreadable(topic, values[0])
@@ -98,10 +104,10 @@ def group_records(
     for offset, key, value in zip(offsets, keys, values, strict=True):
         if not value.startswith(CHECKPOINT_MAGIC):
             queue, envelope = _decode_or_unreadable(topic, value)
-            group = columns.get(queue) or columns.setdefault(queue, ([], [], []))
-            group[0].append(offset)
-            group[1].append(key)
-            group[2].append(envelope)
+            group_offsets, group_keys, envelopes = columns.get(queue) or columns.setdefault(queue, ([], [], []))
+            group_offsets.append(offset)
+            group_keys.append(key)
+            envelopes.append(envelope)
     return [RecordGroup(queue, *group) for queue, group in columns.items()]
 
 

@@ -3,6 +3,9 @@
 A record counts only if it names the offset of the record that counted before it. So when two clusters take the topics
 at the same time, one wins and all readers agree which. A cluster also writes a record when its nodes change.
 
+A cluster's *ledger* is the state that it replicates with Raft, which issues task keys (IDs) and records their outcomes.
+If the ledger is lost, a new one takes the topics over.
+
 A record is a msgpack map. Version 0.2 wrote `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
 """
 
@@ -30,6 +33,7 @@ class LedgerLoss(NamedTuple):
 
     def had_ended(self, key: int) -> bool:
         """Return whether the key came from an earlier ledger and was certainly no longer queued."""
+        # An even number of bounds at or below the key means that it is outside all ranges.
         return key < self.below and bisect_right(self.queued, key) % 2 == 0
 
 
@@ -81,10 +85,12 @@ def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
 
 
 def _with_details(owner: Owner, fields: Mapping[str, Any], before: Owner | None) -> Owner:
+    """Add the record's optional fields to `owner`, and what it inherits from the previous owner, `before`."""
     match fields:
         case {"nodes": list(nodes), "host": str(host)}:
             owner = owner._replace(nodes=tuple(map(str, nodes)), host=host)
     if before is not None:
+        # Another cluster that lists no nodes runs version 0.2, so keys are unique only from its takeover on.
         is_same = before.cluster == owner.cluster
         owner = owner._replace(
             loss=before.loss if is_same else None,

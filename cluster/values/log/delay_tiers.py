@@ -1,5 +1,7 @@
 """The delay tiers: which tier a record waits in, and when it leaves.
 
+Delayed tasks and retries wait in Kafka until they are due.
+
 A tier is a topic in which every record waits equally long: 15 s, one minute, four minutes, and so on up to eleven days.
 The head of a partition is therefore always the next to leave, and a consumer need not read the records behind it. A
 record goes to the longest tier that does not exceed its remaining delay, and from there to the next. It spends the last

@@ -1,4 +1,10 @@
-"""The messages between the threads that read the task log and the flow thread, which keeps the index."""
+"""The messages between the threads that read the task log and the flow thread, which keeps the index.
+
+The *task log* is the Kafka topic of tasks. Each partition is read by one node, its *owner*, until it is lost or *handed
+over* gracefully to another. The readers *scan* it to its end, and the *flow thread* adds the records to the *index*,
+its in-memory list of unfinished tasks, from which it dispatches them. A *checkpoint* is a saved copy of a partition's
+index. The readers send a `LogEvent`; the flow thread sends `Reread` and `Progress`.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +16,7 @@ from quorate.cluster.values.formats.log_record import RecordGroup
 
 
 class LogPartition(NamedTuple):
-    """One period in which this node reads a partition. `assignment` is never reused within a process."""
+    """One period in which this node reads partition `number`. `assignment` is the period's ID within this process."""
 
     topic: str
     number: int
@@ -79,7 +85,7 @@ class Fetched(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """What may be committed for a partition, once the ledger's marks are on disk.
+    """What may be committed for a partition, once the outcomes of its finished tasks are on disk in the Raft log.
 
     Attributes:
         partition: The partition.

@@ -1,7 +1,8 @@
-"""Partition ownership, as the parts that read partitions see it.
+"""Kafka partition ownership, as the parts that read partitions see it.
 
-The ledger assigns partition *numbers*. The owner of number 3 reads partition 3 of the task topic, of every delay tier
-and of every legacy topic.
+Nodes join no consumer group. Instead the *ledger*, the state that they replicate with Raft, assigns partition
+*numbers*. The owner of number 3 reads partition 3 of the task topic, of every topic for delayed tasks, and of every
+task topic from earlier versions.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ class Grant(NamedTuple):
 
     Attributes:
         epoch: Increases whenever the number gets a new owner.
-        is_clean: Whether the previous owner handed over gracefully. If not, it may have died of one of the tasks.
-        is_leaving: Whether to hand the partitions over now: stop dispatching, claim running tasks, and commit.
+        is_clean: Whether the previous owner handed over gracefully. If not, a task may have crashed it.
+        is_leaving: Whether to hand the partitions over now: stop dispatching, claim the running tasks in the ledger so
+            that the next owner does not start them, and commit the offsets.
     """
 
     epoch: int

@@ -1,4 +1,9 @@
-"""The identity of a queue, and what a node reports about the queues in its partitions."""
+"""The identity of a queue, and what a node reports about the queues in its partitions.
+
+Queues are not Kafka topics: all of them share the task topic. A node sorts the unfinished tasks of the partitions that
+it owns into queues in memory. That structure is its *index*, from which its *dispatcher* picks the tasks to run. A
+*lane* is a class of tasks with similar cost.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,7 @@ class QueueId(NamedTuple):
         priority: One of `topics.QUEUES`.
         lane: The handler's lane when the record was written. A purge of that lane applies to the task.
         tenant: The digest of the tenant ID, or "".
-        expires: Whether the tasks have an expiry time, so that a blocked queue needs sweeps.
+        expires: Whether the tasks have an expiry time, so that a blocked queue must be searched for expired ones.
         call: The shape of the arguments, if they did not fit some node's version of the handler.
         ordered: Whether the tasks have an order key, so that each must wait for its turn.
     """
@@ -46,10 +51,10 @@ class QueueCount(NamedTuple):
         lane: The lane in the record of the oldest waiting task.
         waiting: Tasks that have not been dispatched.
         dispatched: Tasks that are in flight on this node or lent to another.
-        held: Tasks that are in doubt or claimed by another session.
+        held: Tasks that cannot be dispatched, because they are in doubt or a run elsewhere has claimed them.
         queues: The number of queues in the index, counted per partition.
         since_ms: The wall-clock time at which the oldest waiting task was stored, or 0.
-        in_doubt: The held tasks that are in doubt.
+        in_doubt: The held tasks for which an operator must decide whether they took effect.
         ordered: The waiting tasks that are behind another task with their order key.
     """
 
@@ -73,7 +78,7 @@ class IndexSummary:
         counts: One entry per handler and kind that has unfinished tasks.
         partitions: The numbers of the task topic's partitions that are owned and have been read to their end once.
         index_bytes: The estimated size of the index, without cached bodies.
-        cached_bytes: The estimated size of the body cache.
+        cached_bytes: The estimated size of the cached record bodies.
     """
 
     counts: Sequence[QueueCount] = ()

@@ -1,4 +1,9 @@
-"""Kafka records as they are read and dispatched, and their positions."""
+"""Kafka records as they are read and dispatched, and their positions.
+
+A node *dispatches* a record when it picks the task to run. The record is later *completed*, so that its offset may be
+committed, or *given back* to be dispatched again. A *loan* is a set of records that the node that owns their partition
+passes to a node with free workers. To *claim* a task is to get the exclusive right to run it from the Raft group.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ class Source(enum.Enum):
     """Where a dispatched record came from, and so where it is completed or given back."""
 
     INDEX = "index"  # a partition that this node owns
-    TIER = "tier"  # a delay tier that this node owns; the task is due
+    TIER = "tier"  # a partition of a topic for delayed tasks that this node owns; the task is due
     LOAN = "loan"  # another node's partition
 
 
@@ -50,7 +55,7 @@ class RawRecords(NamedTuple):
     Attributes:
         place: Their queue and origin.
         keys: The Kafka keys.
-        values: The envelopes.
+        values: The encoded tasks.
         offsets: The offsets, ascending.
         must_claim: Whether to claim the tasks even if their guarantee does not require it.
         suspect_below: Records below this offset may have been running when a previous owner died. They are claimed.
@@ -79,6 +84,8 @@ PLACE_CHARACTERS_MAX = 30
 
 
 class StoredRecord(NamedTuple):
+    """One Kafka record. `stored_ms` is its timestamp, and `place` its position as "PARTITION:OFFSET"."""
+
     partition: int
     offset: int
     stored_ms: int

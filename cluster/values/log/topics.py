@@ -2,6 +2,9 @@
 
 The topics are `<prefix>.tasks`, `<prefix>.delay.<tier>`, `<prefix>.dead`, `<prefix>.results`, `<prefix>.history` and
 `<prefix>.cluster`. `legacy_topics.py` has those of earlier versions.
+
+A *lane* is a class of tasks with similar cost. A delay *tier* is a topic in which every record waits equally long, and
+the *near* tier holds the tasks that are almost due. *Voters* are the nodes that vote in Raft; only they own partitions.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ LANES = ("cpu-short", "cpu-long", "io-short", "io-long")
 PRIORITIES = ("high", "normal", "low")  # for a submit to choose from
 DUE = "due"  # the priority of delayed tasks that run as soon as they are due
 QUEUES = (DUE, *PRIORITIES)  # all priorities, highest first
-PARKED = "parked"  # in backlog reports: tasks that are held, in doubt, or of a paused or missing handler
+PARKED = "parked"  # in backlog reports: tasks that cannot run now, such as those of a paused or missing handler
 DELAYED = "delayed"  # in backlog reports: all delay tiers together
 PARTITIONS = 6
 TASK_PARTITIONS_MAX = 96
@@ -99,14 +102,15 @@ def keyed_topics(prefix: str) -> list[str]:
 
 
 def all_topics(prefix: str) -> list[str]:
+    """Return all topics except the owner topic and legacy topics."""
     return [*keyed_topics(prefix), history_topic(prefix)]
 
 
 def all_groups(prefix: str) -> list[str]:
-    """Return the groups to which nodes commit offsets and heartbeats. Nodes never join them."""
+    """Return the consumer groups to which nodes commit offsets and heartbeats. Nodes never join them."""
     return [tasks_topic(prefix), delay_group(prefix), owner_topic(prefix)]
 
 
 def lane_of(declared: str | None, *, is_async: bool) -> str:
-    """Return the lane of a handler that has no label yet."""
+    """Return the lane of a handler whose runs have not been measured yet."""
     return declared or (DEFAULT_ASYNC_LANE if is_async else DEFAULT_LANE)

@@ -1,4 +1,8 @@
-"""The results of operator calls about tasks in doubt and possible double effects."""
+"""The results of operator calls about tasks in doubt and possible double effects.
+
+Before a node runs an exactly-once task, it *claims* the task for its *session*, the period in which it holds a lease
+from the Raft group. If a run is interrupted, the handler's *check* is asked whether the task's effect happened.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The results of operator calls about the loaded handlers and their runs."""
+"""The results of operator calls about the loaded handlers and their runs.
+
+A *handler* is a task function, and a *runner* is a worker process that runs handlers for a node. A *parked* task is
+one that cannot run now, for example because no node has its handler.
+"""
 
 from __future__ import annotations
 

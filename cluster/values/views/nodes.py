@@ -1,4 +1,8 @@
-"""The results of operator calls about nodes and their machines."""
+"""The results of operator calls about nodes and their machines.
+
+The *ledger* is the state that the nodes replicate with Raft; it issues task keys (IDs) and records which are executed.
+A *peer address* is a node's Raft address. A *lane* is one of four classes of tasks with similar cost.
+"""
 
 from __future__ import annotations
 

@@ -135,6 +135,7 @@ def _schemas() -> Json:
 
 
 def _option(option: Field[Any]) -> Json:
+    """Return the schema of a task option, from its field in `NewTask`."""
     if option.name in SECONDS:
         description = f'{option.metadata["help"]} Seconds, or a duration such as "5m".'
         return _value("number string", description, default=option.default)
@@ -156,6 +157,7 @@ def _value(types: str, description: str, **rules: Any) -> Json:
 
 
 def _object(**properties: Json) -> Json:
+    """Return the schema of an object whose properties are all required."""
     return {"type": "object", "properties": properties, "required": list(properties)}
 
 
@@ -164,6 +166,7 @@ def _parameter(name: str, location: str, schema: Json, description: str) -> Json
 
 
 def _content(schema: str, description: str) -> Json:
+    """Return a request body or response whose JSON content has the named schema."""
     return {"description": description, "content": {"application/json": {"schema": _ref(schema)}}}
 
 

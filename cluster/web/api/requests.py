@@ -25,12 +25,14 @@ def submitted_task(body: bytes, idempotency_keys: Sequence[str] = (), traceparen
 
 
 def _key(value: object) -> int:
+    """Parse the optional field `key`: the task ID with which a caller repeats a failed submit."""
     if not isinstance(value, str):  # JavaScript may have rounded a number, which would then name another task
         raise Refused('key must be a string, such as "4097"')
     return key_of(value)
 
 
 def _unique(in_body: str, in_headers: Sequence[str]) -> str:
+    """Return the idempotency key on which the field `unique` and the headers agree, or "" if there is none."""
     if not all(value and value.isascii() for value in in_headers):
         raise Refused("Idempotency-Key must be ASCII and not empty: send other text in the field unique")
     values = {in_body, *in_headers} - {""}

@@ -1,6 +1,6 @@
 """Builds the responses of the HTTP API. `openapi.py` describes them.
 
-Keys are strings, because JavaScript rounds integers above 2**53.
+Task keys (64-bit IDs) are strings, because JavaScript rounds integers above 2**53.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def error_response(code: str, message: str, **details: Any) -> Response:
 
 def submit_response(answer: Submitted) -> Response:
     """Return the key of a stored task, or the reason why it was not stored."""
-    if answer.error is None:
+    if answer.error is None:  # `was_bound` means that the idempotency key already had a task
         return json_response({"key": str(answer.key), "is_new": not answer.was_bound}, 200 if answer.was_bound else 201)
     key = {"key": str(answer.key)} if answer.key else {}  # an attempt that timed out may have stored the task
     if answer.code == "resource-exhausted":

@@ -47,6 +47,7 @@ async def _status(client: AsyncClient, request: Request) -> Response:
 
 
 async def _result(client: AsyncClient, request: Request) -> Response:
+    """Return the task's result or failure, or its status with 202 if it is unfinished after `wait_s`."""
     key = key_of(request.path_params["key"])
     if wait_s := wait_s_of(request.query_params.get("wait_s", "0")):
         with suppress(WaitTimeout):
@@ -93,6 +94,8 @@ class HttpApi:
         self.app.router.redirect_slashes = False  # the redirect would lose a proxy's path prefix
 
     def _endpoint(self, methods: Mapping[str, Operation]) -> Callable[[Request], Awaitable[Response]]:
+        """Return the endpoint of one path, which authorizes a request and passes it to its method's operation."""
+
         async def serve(request: Request) -> Response:
             operation = methods["GET" if request.method == "HEAD" else request.method]
             visitor = self._admission.visitor(request, needed_role(operation.call), with_cookie=False)
@@ -106,6 +109,7 @@ class HttpApi:
 
     @contextmanager
     def _slot(self, operation: Operation) -> Iterator[None]:
+        """Count a request while it is served. Raises `Exhausted` if the operation already has `REQUESTS_MAX`."""
         running = self._running.get(operation, 0)
         if running >= REQUESTS_MAX:
             message = f"this node is already serving {running} requests of this kind: retry, or use another node"
@@ -122,6 +126,7 @@ async def _document(_request: Request) -> Response:
 
 
 async def _error(_request: Request, error: Exception) -> Response:
+    """Turn an exception into a JSON error response."""
     match error:
         case HTTPException():
             code = next(code for code, one in responses.ERRORS.items() if one.status == error.status_code)

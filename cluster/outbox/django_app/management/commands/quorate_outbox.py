@@ -1,4 +1,7 @@
-"""`manage.py quorate_outbox`: runs the project's outbox relay until SIGTERM or Ctrl-C."""
+"""`manage.py quorate_outbox`: runs the project's outbox relay until SIGTERM or Ctrl-C.
+
+The relay submits the tasks that the application has committed to its outbox table.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +21,16 @@ class Command(BaseCommand):  # type: ignore[misc]
     help = "Run the outbox relay: submit this project's committed tasks until SIGTERM or Ctrl-C."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        known = getattr(settings, "QUORATE_API", "") or os.environ.get("QUORATE_API", "")
+        default_api = getattr(settings, "QUORATE_API", "") or os.environ.get("QUORATE_API", "")
         parser.add_argument(
-            "--api", default=known, help="API addresses of nodes; default: settings.QUORATE_API, or $QUORATE_API."
+            "--api", default=default_api, help="API addresses of nodes; default: settings.QUORATE_API, or $QUORATE_API."
         )
         parser.add_argument("--database", default=DEFAULT_DB_ALIAS, help="The database's alias in DATABASES.")
 
     def handle(self, *args: Any, api: str, database: str, **options: Any) -> None:
         def connect() -> Any:
             connection = connections[database].copy()
-            connection.set_autocommit(False)  # rows stay locked for a round, so that relays do not do the same work
+            connection.set_autocommit(False)  # keeps a batch of rows locked, so that other relays skip it
             return connection
 
         if database not in connections:
