@@ -50,6 +50,7 @@ def run(name: str, *, is_full: bool) -> dict[str, Any]:
         process = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
         raise RuntimeError(f"bench.{name} was ended: it ran for more than {timeout_s} s") from None
+    # The last line is the JSON report, and the lines before it are the same figures as text.
     *lines, last = process.stdout.strip().splitlines() or [""]
     print("\n".join(lines), flush=True)
     if process.returncode or not last.startswith("{"):

@@ -33,13 +33,15 @@ from bench.peers.python_peers import PEERS, ROOT, running_worker
 HANDLERS = ("bench.handlers.balance_handlers",)
 CELERY = "bench.peers.celery_balance"
 UNEQUAL_WORKERS = (1, 1, 8)
-VOTERS = 3  # the task log then has six partitions, whatever the number of nodes
+VOTERS = 3  # nodes that vote in Raft; the task topic then has six partitions, whatever the number of nodes
 IDLE_NODES = 2
-PROBES_PER_S, PROBE_S = 10, 0.01
+PROBES_PER_S, PROBE_S = 10, 0.01  # the rate and the duration of the short tasks
 BLOCKED_S = 120.0  # a task that occupies a worker ends after this long, even if it is never released
 SETTLE_S = 1.0
 
-Submit = Callable[[Sequence[tuple[int, str, float, str]]], object]  # takes the arguments of `work.occupy` for each task
+# Takes one tuple per task: the submit time in ns, the file that records the start, the seconds to sleep, and a file
+# whose creation ends the sleep early.
+Submit = Callable[[Sequence[tuple[int, str, float, str]]], object]
 System = Callable[[Path, Sequence[int]], AbstractContextManager[Submit]]  # takes the number of workers of each node
 
 
@@ -116,6 +118,7 @@ def warmed_up(system: System, directory: Path, workers: Sequence[int]) -> Iterat
 
 
 def measure_batch(system: System, directory: Path, plan: Plan, values: Values) -> None:
+    """Time the first workload, and compare it with the ideal: one queue that keeps every worker busy."""
     workers, file = list(islice(cycle(UNEQUAL_WORKERS), plan.nodes)), directory / "starts"
     tasks = plan.tasks_per_worker * sum(workers)
     with warmed_up(system, directory, workers) as submit:
@@ -127,6 +130,7 @@ def measure_batch(system: System, directory: Path, plan: Plan, values: Values) -
 
 
 def measure_waits(system: System, directory: Path, plan: Plan, values: Values) -> None:
+    """Measure the second workload: how long short tasks wait while only two nodes have a free worker."""
     file = directory / "starts"
     with (
         warmed_up(system, directory, [1] * plan.nodes) as submit,
@@ -144,7 +148,7 @@ def measure_waits(system: System, directory: Path, plan: Plan, values: Values) -
 
 def figures_of(values: Values, skip_reason: str, *, has_targets: bool) -> dict[str, Any]:
     """Return the figures of one system. `skip_reason` explains those that were not measured."""
-    rows = {
+    rows = {  # unit and target of each figure
         "total_s": ("s", None),
         "total_to_shared_queue": ("", 1.1),
         "wait_p50_ms": ("ms", None),
@@ -162,11 +166,8 @@ def main() -> None:
     parser.add_argument("--no-peers", action="store_true", help="do not measure Celery")
     options = parser.parse_args()
     plan = replace(QUICK if options.quick else FULL, nodes=options.nodes)
-    quorate_values, celery_values, celery_skip_reason = (
-        Values(list),
-        Values(list),
-        "--no-peers was given" if options.no_peers else "",
-    )
+    quorate_values, celery_values = Values(list), Values(list)
+    celery_skip_reason = "--no-peers was given" if options.no_peers else ""
     with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
         for run in range(0 if skip_reason else plan.runs):
             for measure in (measure_batch, measure_waits):

@@ -44,6 +44,7 @@ def postgres(parent: Path) -> Iterator[str]:
 
 def insert(handler: str, rows: int, directory: Path, kafka: str, dsn: str) -> tuple[float, int]:
     """Insert the rows with a handler. Return the seconds that it took and the number of transactions."""
+    # The backlog limit is raised so that the node does not reject submits.
     environment = {DSN_VARIABLE: dsn, "QUORATE_MAX_BACKLOG_S": "1000000"}
     with (
         psycopg.connect(dsn, autocommit=True) as database,
@@ -56,6 +57,7 @@ def insert(handler: str, rows: int, directory: Path, kafka: str, dsn: str) -> tu
         began_s = time.monotonic()
         counts = running.client.submit_many(handler, ((number, NOTE) for number in range(rows))).wait(WITHIN_S)
         took_s = time.monotonic() - began_s
+        # `xmin` is the ID of the transaction that inserted the row.
         [(stored, distinct, transactions)] = database.execute(
             "SELECT count(*), count(DISTINCT number), count(DISTINCT xmin::text) FROM readings"
         )
@@ -67,6 +69,7 @@ def insert(handler: str, rows: int, directory: Path, kafka: str, dsn: str) -> tu
 
 
 def measure(rows: int, directory: Path, kafka: str, dsn: str, values: Values) -> None:
+    """Insert the rows unbatched and then batched, and append the results to `values`."""
     single_s, _ = insert("insert_row", rows, directory / "unbatched", kafka, dsn)
     batched_s, transactions = insert("insert_rows", rows, directory / "batched", kafka, dsn)
     values["rows_per_s_unbatched"].append(rows / single_s)
@@ -82,6 +85,7 @@ def main() -> None:
     runs, values = 1 if options.quick else 3, Values(list)
     with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
         try:
+            # Only checks that PostgreSQL is installed.
             binaries()
         except PostgresMissing as error:
             skip_reason = str(error)

@@ -4,8 +4,9 @@ Usage: `python -m bench.ceiling [--json] [--quick]`
 
 A minimal single-threaded loop fetches records in batches of 500, deduplicates their keys in a Roaring bitmap, and
 passes them undecoded to worker processes in batches of 128 over a socket pair. A worker decodes, runs and times each
-task, and returns the finished keys in batches. The loop marks them and commits offsets. There are no lanes, labels,
-timeouts or quorum. A node's throughput is reported as a fraction of this ceiling.
+task, and returns the finished keys in batches. The loop adds them to the bitmap and commits offsets. There is no
+scheduling, no timeout and no Raft. A key is the integer ID of a task, and the Kafka key of its record. A real node's
+throughput is reported as a fraction of this ceiling.
 
 The loop prefetches as a node's consumers do. With its defaults, the client library stops fetching for a second after
 100,000 prefetched records, which halves the throughput.
@@ -45,8 +46,9 @@ PREFETCH_SETTINGS = {
     "fetch.queue.backoff.ms": PROPERTIES["fetch.queue.backoff.ms"],
 }
 QUEUE = QueueId(HANDLER)
-FIELDS_AT = len(header_of(QUEUE)) + 3  # after the header, and the envelope's magic bytes and version
-LENGTH = struct.Struct(">I")
+# Where a record's msgpack fields start: after its header, two magic bytes and a version byte.
+FIELDS_AT = len(header_of(QUEUE)) + 3
+LENGTH = struct.Struct(">I")  # the length prefix of a message to or from a worker
 RUNS, RUNS_QUICK = 5, 3
 TASKS, TASKS_QUICK = 600_000, 300_000  # with fewer, the run would be served from prefetched records
 WORKERS = 2
@@ -62,6 +64,7 @@ def ceiling_tasks_per_s(kafka: str, count: int) -> float:
 
 
 def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket]) -> float:
+    """Run `count` tasks from `topic` on the workers behind `sockets`, and return the tasks per second."""
     consumer = Consumer(
         {
             "bootstrap.servers": kafka,
@@ -77,13 +80,14 @@ def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket])
     batches_in_flight = dict.fromkeys(sockets, 0)
     buffers = {connection: bytearray() for connection in sockets}
     in_flight: set[int] = set()
-    started = commit_at = last_progress = 0.0
+    started = commit_at = last_progress = 0.0  # `started` stays 0 until the first records arrive
     with selectors.DefaultSelector() as selector:
         for connection in sockets:
             selector.register(connection, selectors.EVENT_READ, connection)
         consumer.subscribe([topic])
         try:
             while len(executed) < count:
+                # Fetch more records, skipping duplicates.
                 if len(waiting) < FETCH_RECORDS:
                     # Block for records only when there is nothing else to do.
                     messages = consumer.consume(FETCH_RECORDS, 0.0 if waiting or in_flight else 0.005)
@@ -97,11 +101,13 @@ def _drain(kafka: str, topic: str, count: int, sockets: Sequence[socket.socket])
                     if messages:
                         last_progress = time.perf_counter()
                         started = started or last_progress
+                # Keep every worker supplied with batches.
                 for connection in sockets:
                     while waiting and batches_in_flight[connection] < BATCHES_IN_FLIGHT_MAX:
                         batch = [waiting.popleft() for _ in range(min(BATCH_TASKS, len(waiting)))]
                         _send(connection, batch)
                         batches_in_flight[connection] += 1
+                # Collect the keys of finished batches.
                 for ready, _ in selector.select(0.0 if len(waiting) < FETCH_RECORDS else 0.005):
                     connection = ready.data
                     buffers[connection] += connection.recv(1 << 20)
@@ -164,6 +170,7 @@ def _workers(count: int) -> Iterator[list[socket.socket]]:
 
 
 def _work(connection: socket.socket) -> None:
+    """Run each batch that arrives on `connection`, and reply with its keys."""
     handlers = {HANDLER: lambda: None}
     data = bytearray()
     while received := connection.recv(1 << 20):

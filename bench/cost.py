@@ -30,13 +30,15 @@ from bench.workloads.drain import HANDLERS, with_children
 RATES = (200, 1_000)
 THREADS = 16
 WARM_TASKS = 600
-MARKED_WITHIN_S = 1.0  # time for the last task to be run, marked and committed
+MARKED_WITHIN_S = 1.0  # time for the last task to run, be recorded as executed, and have its offset committed
 NAMES_WITHIN_S = 10.0
-SHOWN_MIN_US = 5.0
+SHOWN_MIN_US = 5.0  # threads that use less CPU time per task are not listed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
+    """The size of a run: `seconds` of load per rate, on a cluster of each size in `nodes`."""
+
     rounds: int
     seconds: float
     nodes: tuple[int, ...] = (1, 3)
@@ -63,6 +65,7 @@ class ResourceUsage:
         for process in processes:
             for folder in Path(f"/proc/{process.pid}/task").iterdir():
                 thread = process.pid, int(folder.name)
+                # The fields are the ns on a CPU, the ns spent waiting for one, and the number of timeslices.
                 times[thread], _, timeslices[thread] = map(int, (folder / "schedstat").read_text().split())
         written = sum(process.io_counters().write_bytes for process in processes)
         return cls(cpu_ns=times, timeslices=timeslices, written_bytes=written)
@@ -93,6 +96,7 @@ def cost_of_task(
     if sent.failed:
         raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
     time.sleep(MARKED_WITHIN_S)
+    # The loaded period can be longer than the idle one, so the idle use is scaled to the same length.
     idle_scale = (time.monotonic() - began) / span_s
     after = ResourceUsage.now(processes)
 
@@ -131,11 +135,13 @@ def thread_names(pid: int) -> dict[Thread, str]:
 
 
 def show_threads(running: RunningCluster, cost: Cost) -> None:
+    """Print the CPU time and timeslices per task, summed by thread name over all nodes."""
     nodes = [int(node["pid"]) for node in running.nodes]
     names = {thread: name for pid in nodes for thread, name in thread_names(pid).items()}
     used_us: defaultdict[str, float] = defaultdict(float)
     timeslices: defaultdict[str, float] = defaultdict(float)
     for thread, thread_us in cost.by_thread_us.items():
+        # Threads without a name belong to worker processes. The threads of a pool, `name_N`, are summed.
         name = names.get(thread, "workers").split("_")[0]
         used_us[name] += thread_us
         timeslices[name] += cost.timeslices_by_thread[thread]
@@ -155,7 +161,7 @@ def main() -> None:
             for nodes in size.nodes:
                 suffix = "" if nodes == 1 else f"_{nodes}_nodes"
                 with running_cluster(directory / f"{nodes}-{number}", HANDLERS, kafka, nodes=nodes) as running:
-                    open_loop(
+                    open_loop(  # warm-up
                         lambda _due, to=running.client: to.submit(HANDLER),
                         per_s=RATES[0],
                         seconds=WARM_TASKS / RATES[0],
@@ -169,12 +175,10 @@ def main() -> None:
                             print(f"{nodes} nodes, {rate}/s: {cost.cpu_us:.0f} us, {cost.written_bytes:.0f} B")
                             show_threads(running, cost)
         shutil.rmtree(directory, ignore_errors=True)
-    figures = {
-        name: figure(
-            samples, "us" if name.startswith("cpu") else "B", 300 if name.startswith("cpu") else None, at_most=True
-        )
-        for name, samples in values.items()
-    }
+    figures = {}
+    for name, samples in values.items():
+        unit, target = ("us", 300) if name.startswith("cpu") else ("B", None)
+        figures[name] = figure(samples, unit, target, at_most=True)
     print_report("cost", size.rounds, figures, as_json=options.json)
 
 

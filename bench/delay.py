@@ -5,6 +5,10 @@ Usage: `python -m bench.delay [--json] [--quick]`
 On one real node, 2,000 tasks become due per second. They are submitted early enough to wait in a delay tier, and each
 records how late it started. Then a million tasks are delayed by an hour, the node is killed and restarted, and the
 status of two of them is queried.
+
+A delay tier is a Kafka topic in which every record waits for the same length of time. Lateness is measured for both
+values of `when_due`: a due task runs ahead of the queued tasks (`RUN`), or joins the end of the queue (`REQUEUE`).
+Figures that end in `_1e6` are measured with the million tasks waiting.
 """
 
 from __future__ import annotations
@@ -42,6 +46,8 @@ Values = defaultdict[str, list[float]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
+    """The size of a run. `waiting_tasks` is the number of tasks that are delayed by an hour."""
+
     runs: int
     seconds: float  # period in which tasks become due
     waiting_tasks: int
@@ -52,6 +58,7 @@ QUICK = Plan(runs=1, seconds=3.0, waiting_tasks=1_000_000)
 
 
 def measure(plan: Plan, directory: Path, kafka: str, values: Values) -> None:
+    """Measure one run on a new node, and append the results to `values`."""
     with running_cluster(directory / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
         lateness(running.client, directory / "warm", WARM_UP_TASKS, WhenDue.RUN, ahead_s=5.0)
         for when_due, suffix in ((WhenDue.RUN, ""), (WhenDue.REQUEUE, "_requeue")):
@@ -97,6 +104,7 @@ def measure_waiting_tasks(count: int, running: RunningCluster, directory: Path, 
     began = time.monotonic()
     running.cluster.up()
     values["restart_s_1e6"].append(time.monotonic() - began)
+    # Wait until the restarted node runs delayed tasks again.
     running.client.submit("note_due", 0, str(directory / "after"), delay_s=0.001).wait(STARTED_WITHIN_S)
     values["restart_fires_s_1e6"].append(time.monotonic() - began)
     values["rss_bytes_restarted_1e6"].append(settled_rss_bytes(running))
@@ -120,6 +128,7 @@ def require_stored(answers: Sequence[Submitted]) -> None:
 
 def figures_of(values: Values, skip_reason: str) -> dict[str, Any]:
     """Return all figures. `skip_reason` explains those that were not measured."""
+    # The name, unit and target of each figure.
     rows: tuple[tuple[str, str, float | None], ...] = (
         ("lateness_p50_ms", "ms", 2.0),
         ("lateness_p99_ms", "ms", 5.0),

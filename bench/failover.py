@@ -2,10 +2,12 @@
 
 Usage: `python -m bench.failover [--json] [--quick]`
 
-Three key services run in separate processes and flush to disk. The leader is repeatedly killed with SIGKILL while each
+The ledger is the state that Raft replicates, and a claim is a write to it that reserves a task for one node.
+
+Three ledger nodes run in separate processes and flush to disk. The leader is repeatedly killed with SIGKILL while each
 of the others requests a claim every 10 ms. The time runs from the signal to the first response to a claim requested
-after it. The killed node is restarted before the next round. Finally, a whole cluster loses its leader under 5,000
-tasks per second.
+after it. The killed node is restarted before the next round. Finally, a whole cluster, with Kafka and workers, loses
+its leader under 5,000 tasks per second.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ def kill_leader(group: NodeGroup) -> float:
     leader = group.leader()
     others = [node for address, node in group.nodes.items() if address != leader]
     for node in others:
-        node.ask("probe")
+        node.ask("probe")  # start requesting claims
     time.sleep(SETTLE_S)
     killed_at = group.nodes[leader].kill()
     answered_at = None
@@ -52,6 +54,7 @@ def kill_leader(group: NodeGroup) -> float:
 
 
 def ledger_downtimes(kills: int, directory: Path) -> list[float]:
+    """Kill the leader of a new group `kills` times, and return the seconds of downtime after each kill."""
     with NodeGroup(QUORATE_NODE, directory, str(SNAPSHOT_EVERY_S)) as group:
         return [kill_leader(group) for _ in range(kills)]
 
@@ -86,6 +89,7 @@ def task_failovers(runs: int, directory: Path) -> tuple[list[Failover], str]:
 
 
 def figures_of(downtimes: list[float]) -> dict[str, Any]:
+    """Return the median and the longest ledger downtime, each with its target."""
     return {
         "ledger_answers_again_s": figure(downtimes, "s", 0.1, at_most=True),
         "ledger_answers_again_s_max": figure([max(downtimes)], "s", 2.0, at_most=True),

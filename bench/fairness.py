@@ -5,6 +5,13 @@ Usage: `python -m bench.fairness [--json] [--quick] [--tasks N] [--only CASE ...
 One cluster of three nodes gets one backlog, which belongs to one tenant. The backlog is paused, limited and released in
 turn, while probe tasks of the same cost are submitted at a steady rate. The start delay of a probe is the time from its
 submit call to the first line of its handler.
+
+A tenant is the customer ID on a task. Probes belong to the tenant "small". The cases differ in the state of the
+backlog: it is `paused`, `rate_limited` or `concurrency_limited`, or it runs at full speed (`flood`). At full speed, the
+probes may also use the backlog's own handler (`small_tenant`), or a node may die (`node_killed`). In `large_arguments`,
+a second backlog with 50 KB per task runs instead.
+
+A node keeps an in-memory index of its unfinished tasks, and a bounded cache of their bodies.
 """
 
 from __future__ import annotations
@@ -31,13 +38,15 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.refusals import tenant_digest
 
 HANDLERS = ("bench.handlers.fairness_handlers",)
-NODES, SLOTS_PER_NODE = 3, 64
+NODES, SLOTS_PER_NODE = 3, 64  # a slot runs one task at a time
 FULL_SPEED_PER_S = NODES * SLOTS_PER_NODE / TASK_S
 PROBES_PER_S = 40
 CACHE_MB = 8  # the minimum, so that the first quarter of the default backlog fills the cache
+# The queues of the two backlogs. The first argument is the handler, and "io-long" is the class of long I/O tasks.
 BULK = QueueId("bulk", lane="io-long", tenant=tenant_digest("big"))
 LARGE_BULK = QueueId("bulky", lane="io-long")
 LARGE_BYTES = 50_000
+# The limit that each case sets on the handler "bulk": starts per minute, or concurrent tasks in the cluster.
 LIMITS = {"rate_limited": ("rate:bulk", 300), "concurrency_limited": ("total:bulk", 2)}
 BLOCKED = ("paused", *LIMITS)
 FLOODS = ("large_arguments", "flood", "small_tenant")
@@ -103,22 +112,25 @@ class Experiment:
 
     @contextmanager
     def _resumed(self, handler: str) -> Iterator[None]:
+        """Let the handler's tasks run during the block, and pause them again afterward."""
         self._client.resume(f"handler:{handler}")
         yield
         self._client.pause(f"handler:{handler}")
 
     def _fill(self, tasks: int, record: bytes) -> None:
+        """Write `tasks` copies of `record` directly to Kafka, each under a newly reserved task key."""
         for start in range(0, tasks, FILL_TASKS):
             fill(self._kafka, self._running.prefix, self._client.reserve(min(FILL_TASKS, tasks - start)), record)
 
     def _backlog(self) -> int:
+        """Return the number of unfinished tasks that the nodes have indexed."""
         return sum(lane.tasks for lane in self._client.lanes()[0].backlog)
 
     def _fill_and_measure_memory(self) -> None:
         """Write the backlog in two steps. The first one fills the body cache, and the second one is measured."""
         tasks, first = self._plan.tasks, self._plan.tasks // 4
         nodes = [psutil.Process(int(node["pid"])) for node in self._running.nodes]
-        resident = []
+        resident = []  # the total RSS of the nodes after each step
         for step, total in ((first, first), (tasks - first, tasks)):
             self._fill(step, task_record(BULK))
             deadline = time.monotonic() + INDEXED_WITHIN_S
@@ -152,6 +164,7 @@ class Experiment:
             raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
         waits_s = started_waits(file, sent.count)
         time.sleep(TASK_S + POLL_INTERVAL_S)  # until the last probe is counted as executed
+        # The tasks that ran meanwhile and were not probes came from the backlog.
         others = max(0, _executed(client) - executed - sent.count)
         self._values[f"backlog_per_s_{case}"].append(others / (time.monotonic() - began))
         for percent in (50, 99):
@@ -172,6 +185,7 @@ class Experiment:
 
 
 def _executed(client: Client) -> int:
+    """Return the cluster's number of executed tasks, according to the most up-to-date node."""
     return max(view.executed for view in client.nodes())
 
 

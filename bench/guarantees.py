@@ -5,6 +5,9 @@ Usage: `python -m bench.guarantees [--json] [--quick]`
 Each round has three parts, all on three nodes. A backlog of no-op tasks is run once with each guarantee. Tasks of both
 guarantees are submitted alternately to an idle cluster, so that their latencies differ only by the claim. Finally, a
 node that holds 1,000 claims is killed (`bench.workloads.takeover`): a follower, and in a full run also the leader.
+
+Before an exactly-once task starts, its node must obtain a claim: the exclusive right to run it, recorded through Raft.
+When a node dies, the others take over its claims, check whether each task's effect has happened, and run it if not.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ QUICK = Plan(runs=1, tasks=50_000, seconds=5.0, claims=CLAIMS, kills_leader=Fals
 
 
 def measure_rates(plan: Plan, kafka: str, directory: Path, values: Values) -> None:
+    """Measure the throughput and CPU cost of a backlog with each guarantee."""
     rates = {}
     for name, handler in (("at_least_once", "noop"), ("exactly_once", "noop_once")):
         backlog = Backlog(
@@ -72,6 +76,7 @@ def measure_rates(plan: Plan, kafka: str, directory: Path, values: Values) -> No
 
 
 def measure_starts(plan: Plan, kafka: str, directory: Path, values: Values) -> None:
+    """Measure the latency from submit to start with each guarantee, and how much the claim adds."""
     with running_cluster(directory, HANDLERS, kafka) as running:
         submit_alternately(running.client, directory / "warm", WARM_UP_PER_S, WARM_UP_S)
         waits = submit_alternately(running.client, directory / "starts", PER_S, plan.seconds)
@@ -79,8 +84,9 @@ def measure_starts(plan: Plan, kafka: str, directory: Path, values: Values) -> N
         for percent in (50, 99):
             values[f"{name}_start_p{percent}_ms"].append(percentile(ordered, percent) * 1000)
     for percent in (50, 99):
-        pair = (percentile(waits[name], percent) * 1000 for name in ("exactly_once", "at_least_once"))
-        values[f"claim_added_p{percent}_ms"].append(next(pair) - next(pair))
+        claimed_ms = percentile(waits["exactly_once"], percent) * 1000
+        unclaimed_ms = percentile(waits["at_least_once"], percent) * 1000
+        values[f"claim_added_p{percent}_ms"].append(claimed_ms - unclaimed_ms)
 
 
 def submit_alternately(client: Client, stem: Path, per_s: float, seconds: float) -> dict[str, list[float]]:
@@ -100,6 +106,7 @@ def submit_alternately(client: Client, stem: Path, per_s: float, seconds: float)
 
 
 def measure_takeovers(plan: Plan, kafka: str, directory: Path, values: Values) -> None:
+    """Kill a follower, and the leader if the plan says so, and measure the takeover of its claims."""
     for suffix, kill_leader in (("", False), ("_leader", True)):
         if kill_leader and not plan.kills_leader:
             continue
@@ -118,6 +125,7 @@ def figures_of(values: Values, skip_reason: str) -> dict[str, Any]:
         "takeover_starts_s": figure(values["takeover_starts_s"], "s", 1.5, at_most=True, skip_reason=skip_reason),
         "takeover_done_s": figure(values["takeover_done_s"], "s", skip_reason=skip_reason),
     }
+    # The other figures get their unit from the end of their name. In `takeover_done_s_leader` it is in the middle.
     units = {"tasks_per_s": "1/s", "cpu_us_per_task": "us", "ms": "ms", "s": "s"}
     others = {}
     for name, measured in values.items():

@@ -2,9 +2,11 @@
 
 Usage: `python -m bench.history [--json] [--quick]`
 
-Sizes are those of the blocks that a node would store at each rate, plus 70 bytes of Kafka overhead. The node's search
-code runs against a real broker. It looks for a key and for an error text that do not occur; the latter opens every
-block.
+The history is a Kafka topic that lists finished runs. Each record is a *block* of runs from one node.
+
+Sizes are those of a block with one second of runs at each rate, plus 70 bytes of Kafka overhead. The node's search code
+runs against a real broker. It looks for a task key (its ID) and for an error text, neither of which occurs. The search
+for the error text has to open every block.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from quorate.cluster.values.views import TaskFilter
 KAFKA_BYTES = 70  # overhead of a batch with one record
 START_MS = 1_800_000_000_000
 ERROR = "ConnectionError: HTTPSConnectionPool(host='mail.example', port=443): no answer for order {}, after 30 seconds"
+# For each figure: the number of runs in a block, and whether they fail.
 SIZES = {"1_per_s": (1, False), "10_per_s": (10, False), "100_per_s": (100, False), "2000_per_s": (2000, False)}
 RECORDED_RUNS = 100_000
 BLOCK_RUNS = 1000
@@ -36,6 +39,7 @@ def runs(count: int, *, are_failing: bool) -> list[EndedRun]:
     """Generate `count` runs of three handlers that end within about a second."""
     rng, found, at_ms = random.Random(count), list[EndedRun](), float(START_MS)
     for number in range(count):
+        # Random gaps that average 1000 / count ms.
         at_ms += 2000 * rng.random() / count
         error = ERROR.format(rng.randrange(10**6)) if are_failing else ""
         found.append(
@@ -61,12 +65,14 @@ def bytes_per_run(count: int, *, are_failing: bool) -> float:
 
 def recording_us_per_run() -> float:
     """Return the CPU time to record one run and encode it in its block."""
+    # The record of a task. The arguments are msgpack for `[[], {}]`.
     value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=START_MS))
     notes, keys = RunNotes(), range(1, 1 + BLOCK_RUNS)
     before = time.process_time()
     for _ in range(RECORDED_RUNS // BLOCK_RUNS):
         notes.ended(keys, [value] * BLOCK_RUNS, RunState.DONE)
-        encode_block("node1", notes.take()[0])
+        recorded, _skipped = notes.take()
+        encode_block("node1", recorded)
     return (time.process_time() - before) * 1e6 / RECORDED_RUNS
 
 
@@ -82,9 +88,11 @@ def searched_runs_per_s(kafka: str, blocks: int) -> tuple[float, float]:
     for task_filter in (TaskFilter(keys=(1,)), TaskFilter(error="no such text")):
         started = time.perf_counter()
         page = history.page(task_filter, cursor="", limit=1, timeout_s=30)
+        # `page.looked` is the number of blocks that were scanned.
         rates.append(page.looked * BLOCK_RUNS / (time.perf_counter() - started))
     producer.stop()
-    return rates[0], rates[1]
+    by_key, by_error = rates
+    return by_key, by_error
 
 
 def main() -> None:

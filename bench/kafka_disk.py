@@ -25,6 +25,7 @@ TIMEOUT_S = 60.0
 
 
 def megabytes(folder: Path) -> float:
+    """Return the disk space allocated to the files below `folder`. `st_blocks` counts units of 512 bytes."""
     return sum(file.stat().st_blocks for file in folder.rglob("*") if file.is_file()) * 512 / 1e6
 
 
@@ -35,7 +36,9 @@ def measure(directory: Path, tasks: int) -> tuple[float, float]:
     try:
         with Client(node["api"], timeout_s=TIMEOUT_S) as client:
             for _ in range(0, tasks, TASKS_PER_CALL):
+                # The handler "swallow" ignores its argument.
                 client.submit_many("swallow", [(TEXT,)] * TASKS_PER_CALL)
+            # Wait until no unfinished task is left.
             while any(lane.tasks for lane in client.lanes()[0].backlog):
                 time.sleep(1.0)
         logs = directory / "cluster" / "broker" / "logs"

@@ -6,6 +6,9 @@ A new node with two workers receives 200 one-second tasks together, and then 10 
 No handler declares a lane, so the executor has to learn which tasks are long. The long tasks sleep in one case and use
 a core in the other. Short tasks that never start are counted too. For comparison, the same flood then runs on another
 new node without short tasks.
+
+A lane is a class of tasks with similar cost, such as `cpu-short` or `io-long`. The executor, which schedules a node's
+tasks, measures each handler and labels it with a lane. It keeps some workers free for the short lanes.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ from quorate.cluster.client.client import Client
 LONG_TASKS = 200
 SHORT_PER_S = 10.0
 THREADS = 4
-SETTLED_AFTER_S = 5.0
+SETTLED_AFTER_S = 5.0  # time to learn the lanes; only the `cold_` figures include short tasks submitted earlier
 WARM_UP_TASKS = 200
 LAST_START_WITHIN_S = 2.0  # how long to wait for the last short task; later starts are counted as the end of the run
 POLL_INTERVAL_S = 0.02
@@ -59,7 +62,7 @@ def warm_up(directory: Path, kafka: str) -> None:
 
 def run_flood(client: Client, handler: str, file: Path, *, short_s: float, alone_s: float = 0.0) -> flood_charts.Run:
     """Submit the long tasks, then short tasks for `short_s`. If that is 0, only observe for `alone_s`."""
-    shorts: list[int] = []
+    shorts: list[int] = []  # the submit time of each short task in ns, which also identifies it
 
     def submit_short(_due: float) -> None:
         shorts.append(time.monotonic_ns())
@@ -101,6 +104,7 @@ def measure(name: str, plan: Plan, directory: Path, kafka: str, values: Values) 
 
 
 def record_waits(flood: Flood, values: Values, suffix: str) -> None:
+    """Append the wait percentiles of the short tasks, and the number that never started, to `values`."""
     settled, cold = flood.waits_s(since=SETTLED_AFTER_S), flood.waits_s()
     values[f"short_wait_p50_ms{suffix}"].append(percentile(settled, 50) * 1000)
     values[f"short_wait_p99_ms{suffix}"].append(percentile(settled, 99) * 1000)
@@ -111,7 +115,8 @@ def record_waits(flood: Flood, values: Values, suffix: str) -> None:
 def quorate_figures(values: Values, skip_reason: str) -> dict[str, Any]:
     """Return all figures. `skip_reason` explains those that were not measured."""
     figures = {}
-    for (_, suffix), p99_ms in zip(FLOODS.values(), (8, 15), strict=True):
+    p99_targets_ms = (8, 15)  # for the sleeping and the computing flood
+    for (_, suffix), p99_ms in zip(FLOODS.values(), p99_targets_ms, strict=True):
         targets = {"short_wait_p50_ms": None, "short_wait_p99_ms": p99_ms, "cold_short_wait_p99_ms": 250}
         for name, target in targets.items():
             figures[name + suffix] = figure(values[name + suffix], "ms", target, at_most=True, skip_reason=skip_reason)

@@ -5,6 +5,9 @@ Usage: `python -m bench.latency [--json] [--quick]`
 An otherwise idle cluster receives 200 and 1,000 tasks per second, submitted one by one in an open loop. Each task
 carries its submit time, which is compared with its start time on the same clock. Each round also measures Kafka alone
 under the same load (`bench.workloads.bare_kafka`).
+
+An open loop makes each submit call when it is due, regardless of earlier responses. The `start_` figures count from the
+actual call, and the `due_` figures from the time at which it was due.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ WARM_UP_TASKS = 300
 WARM_UP_PER_S = 150
 STARTED_WITHIN_S = 60.0
 POLL_INTERVAL_S = 0.05
-# Multiples of what Kafka alone takes in the same run, by rate and by the suffix of the cluster size.
+# Targets as multiples of Kafka's own latency in the same run, by rate and by figure suffix ("" is one node).
 P50_TARGETS = {(200, ""): 1.5, (1_000, ""): 3.0, (200, "_3_nodes"): 2.0, (1_000, "_3_nodes"): 4.0}
 
 Values = defaultdict[str, list[float]]
@@ -38,6 +41,8 @@ Values = defaultdict[str, list[float]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
+    """The size of a run. `nodes` lists the cluster sizes."""
+
     runs: int
     seconds: float  # per rate
     nodes: tuple[int, ...]
@@ -72,7 +77,8 @@ class LoadLatencies:
 
 
 def load(client: Client, file: Path, per_s: float, seconds: float) -> LoadLatencies:
-    due_at: dict[int, float] = {}
+    """Submit tasks at a steady rate, and wait until each has recorded its start in `file`."""
+    due_at: dict[int, float] = {}  # by the time of the call in ns, which identifies the task
 
     def submit(due: float) -> None:
         called_ns = time.monotonic_ns()

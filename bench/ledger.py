@@ -2,7 +2,11 @@
 
 Usage: `python -m bench.ledger [--json] [--quick]`
 
-Three key services run in separate processes on loopback and flush to disk. The callers are threads of a node's own
+The ledger is the state that Raft replicates. It tracks tasks by key, their integer ID: a *claim* takes the exclusive
+right to run a key, and a *mark* records it as executed. In the names of figures, `_64` and `_1` are the number of
+callers, and `_1e9` means a ledger with a billion executed keys.
+
+Three ledger nodes run in separate processes on loopback and flush to disk. The callers are threads of a node's own
 process, as in an application that embeds it. Each round then measures stock pysyncobj and, if it is installed, etcd.
 """
 
@@ -34,7 +38,14 @@ Values = defaultdict[str, list[float]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """The number of runs and the duration of each load."""
+    """The number of runs and the duration of each load.
+
+    Attributes:
+        claims_s: Concurrent claims at the leader.
+        other_s: Claims at a follower, claims from one caller, and marks.
+        idle_s: No load, for measuring idle CPU use.
+        stall_s: Claims while snapshots are taken.
+    """
 
     runs: int
     claims_s: float
@@ -48,6 +59,7 @@ QUICK = Plan(runs=3, claims_s=0.8, other_s=0.4, idle_s=1.0, stall_s=2.5)
 
 
 def measure_quorate(plan: Plan, directory: Path, values: Values) -> None:
+    """Measure claims, marks and idle CPU use on a new ledger. `ask` makes a node generate the named load."""
     with NodeGroup(QUORATE_NODE, directory, str(SNAPSHOT_NEVER_S)) as group:
         leader, follower = group.nodes[group.leader()], group.nodes[group.follower()]
         leader.ask("claims", threads=THREADS, seconds=WARM_UP_S)
@@ -109,12 +121,13 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
     del sections
     with group:
         leader, follower = group.leader(), group.follower()
-        first = {path.name for path in group.data_directory(leader).glob("snapshot-*")}
-        answered = group.nodes[leader].ask("claims", threads=1, seconds=plan.stall_s)
-        new_snapshots = [path for path in group.data_directory(leader).glob("snapshot-*") if path.name not in first]
+        old_snapshots = {path.name for path in group.data_directory(leader).glob("snapshot-*")}
+        claims = group.nodes[leader].ask("claims", threads=1, seconds=plan.stall_s)
+        snapshots = group.data_directory(leader).glob("snapshot-*")
+        new_snapshots = [path for path in snapshots if path.name not in old_snapshots]
         if not new_snapshots:
             raise RuntimeError(f"no snapshot was taken within {plan.stall_s:g} s")
-        values["snapshot_stall_ms"].append(answered["longest_gap_ms"])
+        values["snapshot_stall_ms"].append(claims["longest_gap_ms"])
         values["snapshot_bytes_1e9"].append(max(path.stat().st_size for path in new_snapshots))
         for _ in range(plan.runs):
             group.nodes[follower].kill()
@@ -138,6 +151,7 @@ def ratios(quorate_values: list[float], peer: list[float]) -> list[float]:
 
 
 def quorate_figures(quorate_values: Values, puts: Values, stock: Values) -> dict[str, Any]:
+    """Return Quorate's figures with their targets. `puts` holds the results of etcd, and `stock` of pysyncobj."""
     claims = quorate_values["claims_per_s_64"]
     return {
         "marks_per_s": figure(quorate_values["marks_per_s"], "1/s", 4_000_000),

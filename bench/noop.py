@@ -4,6 +4,9 @@ Usage: `python -m bench.noop [--json] [--quick]`
 
 Each round measures one node on a backlog, the upper bound for any Python node (`bench.ceiling`), three nodes on the
 same cores, the executor alone, `concurrent.futures`, and other Python task queues on a backlog.
+
+The executor is the part of a node that runs tasks in worker processes; alone, it uses neither Kafka nor Raft. The other
+task queues are called *peers*.
 """
 
 from __future__ import annotations
@@ -37,13 +40,14 @@ def _nothing() -> None:
 
 
 def executor_tasks_per_s(count: int) -> float:
-    """Measure a warmed-up executor. One worker plus the reserved one gives two processes, as in the process pool."""
+    """Measure a warmed-up executor. It adds a worker for short tasks, so it has as many processes as the pool."""
     with standalone_executor(Lane.CPU_SHORT, NOOP, workers=WORKERS - 1) as started:
         started.tasks_per_s(WARM_TASKS)
         return started.tasks_per_s(count)
 
 
 def pool_tasks_per_s(count: int) -> float:
+    """Measure a warmed-up `ProcessPoolExecutor`."""
     with ProcessPoolExecutor(WORKERS) as pool:
         pool.submit(_nothing).result()
         started = time.perf_counter()
@@ -70,7 +74,10 @@ QUICK = Size(rounds=1, tasks=200_000, tasks_3_nodes=150_000, ceiling_tasks=300_0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Round:
-    """The results of one round. `peers` has each other system's rate, or the reason why it was not measured."""
+    """The results of one round. `peers` has each other system's rate, or the reason why it was not measured.
+
+    `ceiling`, `executor` and `pool` are in tasks per second.
+    """
 
     one_node: DrainResult
     three_nodes: DrainResult
@@ -120,6 +127,7 @@ def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]
 
 
 def _ratio(rounds: Sequence[Round], peer: str, target: float, skip_reason: str) -> dict[str, Any]:
+    """Return the figure for one node's throughput divided by that of `peer`."""
     pairs = [(result.one_node.tasks_per_s, result.peers[peer]) for result in rounds]
     return figure(
         [quorate_rate / rate for quorate_rate, rate in pairs if isinstance(rate, float)],

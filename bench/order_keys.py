@@ -5,6 +5,9 @@ Usage: `python -m bench.order_keys [--json] [--quick] [--keys N]`
 The handler is paused while the tasks are submitted, and the clock runs from its resumption until all have finished. This
 is done with one order key for all tasks, and with a different order key for each. The memory is how much the resident
 size of a node grows during the second submit, including its body cache of 8 MB.
+
+Tasks that share an order key run one at a time, in submit order. An order key is unrelated to a task's *key*, which is
+its integer ID. The body cache holds the records of waiting tasks.
 """
 
 from __future__ import annotations
@@ -25,13 +28,15 @@ from bench.workloads.drain import HANDLERS
 from quorate import Client, new_task
 from quorate.cluster.client.submit_errors import accepted
 
-ONE_KEY_TASKS, CALL_TASKS = 1000, 10_000
+ONE_KEY_TASKS = 1000  # tasks that share one order key
+CALL_TASKS = 10_000  # tasks per submit call
 WITHIN_S = 1800.0
 SETTINGS = {"QUORATE_CACHE_MB": "8", "QUORATE_MAX_BACKLOG_S": "1000000"}
 UNITS = {"bytes_per_key": "B"}
 
 
 def submit(client: Client, order_keys: list[str]) -> list[int]:
+    """Submit one no-op task per element of `order_keys`, and return the task keys."""
     task, keys = new_task(HANDLER, ()), list[int]()
     for first in range(0, len(order_keys), CALL_TASKS):
         tasks = [replace(task, order_key=order_key) for order_key in order_keys[first : first + CALL_TASKS]]
@@ -40,6 +45,7 @@ def submit(client: Client, order_keys: list[str]) -> list[int]:
 
 
 def drain_per_s(client: Client, keys: list[int]) -> float:
+    """Resume the handler, wait for these tasks, and return the tasks per second."""
     started = time.perf_counter()
     client.resume(f"handler:{HANDLER}")
     done = client.group(keys).wait(WITHIN_S).done
@@ -49,6 +55,7 @@ def drain_per_s(client: Client, keys: list[int]) -> float:
 
 
 def resident_bytes(nodes: RunningCluster) -> float:
+    """Return the mean resident size of a node."""
     return sum(psutil.Process(node["pid"]).memory_info().rss for node in nodes.nodes) / len(nodes.nodes)
 
 

@@ -5,6 +5,9 @@ Usage: `python -m bench.outbox [--json] [--quick] [--database URL]`
 One node runs with a relay in a thread of this process. Transactions with one task each commit at random times, so that
 they sample the relay's whole polling interval. Then the relay's idle CPU use is measured, and finally its throughput on
 a large batch.
+
+An outbox is a table in which an application stores tasks in the same transaction as its data. A relay polls the table,
+submits the tasks to the cluster, and deletes their rows.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ Values = defaultdict[str, list[float]]
 def measure(
     transactions: int, idle_s: float, batch_tasks: int, directory: Path, kafka: str, url: str, values: Values
 ) -> None:
+    """Measure one run against the database at `url`, or against a new SQLite file if it is empty."""
     if not url:
         (directory / "outbox.db").touch()
         url = f"sqlite:///{directory}/outbox.db"
@@ -49,16 +53,18 @@ def measure(
         with outbox.relay(connect):
             one_by_one(outbox, connection, directory / "warm", WARM_UP)
             waits_s, took_s = one_by_one(outbox, connection, directory / "measured", transactions)
+            # Measure the CPU use of the idle relay.
             before_s = time.process_time()
             time.sleep(idle_s)
             values["idle_cpu_percent"].append((time.process_time() - before_s) / idle_s * 100)
+            # Measure how fast the relay empties the table.
             outbox.submit_many(
                 connection, "note_start", [(number, str(directory / "many")) for number in range(batch_tasks)]
             )
             connection.commit()
             began_s = time.monotonic()
             while connection.execute(f"SELECT count(*) FROM {TABLE}").fetchone()[0]:
-                connection.rollback()
+                connection.rollback()  # end the transaction that the query opened
                 time.sleep(POLL_INTERVAL_S)
             values["relayed_per_s"].append(batch_tasks / (time.monotonic() - began_s))
         for percent in (50, 99):

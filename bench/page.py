@@ -25,11 +25,12 @@ from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS, fill_lane
 
-FIRST_PAGE = "/live?parts=summary,cluster,history"
+FIRST_PAGE = "/live?parts=summary,cluster,history"  # the stream of updates for the UI's start page
+# Prefixes of the names of the threads whose CPU time is counted.
 WEB_THREADS = ("web", "asyncio", "page")
 API_THREADS = ("quorate-api",)  # they serve other nodes, and this benchmark's client, which is idle meanwhile
 SETTLED_S = 5.0
-BUSY_PER_S = 50_000
+BUSY_PER_S = 50_000  # the target throughput of the busy cluster
 
 
 @contextlib.contextmanager
@@ -71,7 +72,7 @@ def cores_of_page(running: RunningCluster, seconds: float) -> float:
 def main() -> None:
     options = bench_options(__doc__).parse_args()
     rounds, seconds = (1, 5.0) if options.quick else (3, 15.0)
-    tasks = int(4 * seconds * BUSY_PER_S)
+    tasks = int(4 * seconds * BUSY_PER_S)  # with a margin, so that the backlog outlasts the measurement
     values: defaultdict[str, list[float]] = defaultdict(list)
     with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
         for number in range(0 if skip_reason else rounds):
@@ -82,7 +83,7 @@ def main() -> None:
                 with page_open(page):
                     time.sleep(SETTLED_S)
                     values["page_open"].append(cores_of_page(running, seconds))
-                    fill_lane(running, kafka, tasks)
+                    fill_lane(running, kafka, tasks)  # writes a backlog of no-op tasks to Kafka
                     time.sleep(SETTLED_S / 2)
                     before, began = running.client.nodes()[0].executed, time.monotonic()
                     values["page_open_busy"].append(cores_of_page(running, seconds))

@@ -4,6 +4,9 @@ Usage: `python -m bench.rebalance [--json] [--quick]`
 
 Four nodes, of which three vote, run tasks at a steady rate. One voter is shut down gracefully and then started
 again. The figures are the longest wait of any task before and after each change.
+
+Only voters, the nodes that vote in Raft, own Kafka partitions. Each change therefore hands partitions over to another
+node.
 """
 
 from __future__ import annotations
@@ -41,14 +44,15 @@ FULL, QUICK = Plan(rounds=5, watched_s=10.0), Plan(rounds=1, watched_s=8.0)
 
 
 def measure(running: RunningCluster, directory: Path, plan: Plan, values: Mapping[str, list[float]]) -> None:
+    """Submit tasks through three periods (calm, after the node left, after it rejoined), and record their waits."""
     restarted, *others = running.nodes  # a voter, because only voters own partitions
-    with Client(
-        ",".join(str(node["api"]) for node in others)
-    ) as client:  # it must not lose the node that it submits to
+    # The client connects only to the nodes that keep running.
+    with Client(",".join(str(node["api"]) for node in others)) as client:
         load(client, directory / "warm", RATE, WARM_S)
         file, seconds = directory / "moments", 3 * plan.watched_s
-        sent: list[LoadResult] = []
-        # Consecutive keys would stay in one partition for over a second, and could miss the handover.
+        sent: list[LoadResult] = []  # receives the one result of the submitting thread
+        # A task's key (its integer ID) selects its partition, and `TASKS_TOGETHER` consecutive keys share one. Such a
+        # block would last for over a second and could miss the handover, so keys are taken from all blocks in turn.
         blocks = [client.reserve(TASKS_TOGETHER) for _ in range(round(RATE * seconds) // TASKS_TOGETHER + 1)]
         keys = deque(key for row in zip(*blocks, strict=True) for key in row)
 

@@ -3,8 +3,8 @@
 Usage: `python -m bench.recovery [--json] [--quick]`
 
 Three nodes receive 2,000 tasks of 2 ms. When a third have run, one node is killed with SIGKILL and restarted
-immediately. Each run writes its key to a file, so effects are counted independently of the cluster. Every round tests
-at-least-once and exactly-once tasks, and kills a different node.
+immediately. Each run of a task appends the task's key (its ID) to a file. That is its *effect*, which is counted
+independently of the cluster. Every round tests at-least-once and exactly-once tasks, and kills a different node.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ WARM_TASKS = 600
 SHARE_BEFORE = 1 / 3  # fraction of the tasks that run before the kill
 POLL_INTERVAL_S = 0.005
 STARTED_WITHIN_S = 30.0
-DONE_WITHIN_S = 60.0  # the same time that the peers were given
+DONE_WITHIN_S = 60.0  # the same time that other task queues were given
 FINAL = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED)
 HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
 
@@ -76,6 +76,7 @@ def recover(kafka: str, directory: Path, handler: str, *, victim: int) -> Recove
 
 
 def await_runs(effects: Path, wanted: int) -> int:
+    """Wait until the file `effects` has at least `wanted` entries, and return how many it has."""
     deadline = time.monotonic() + STARTED_WITHIN_S
     while (count := len(read_effects(effects))) < wanted:
         if time.monotonic() > deadline:
@@ -96,9 +97,8 @@ def figures_of(rounds: Sequence[dict[str, Recovery]], skip_reason: str) -> dict[
 
     def all_done(recoveries: Sequence[Recovery], target: float | None = None) -> dict[str, Any]:
         seconds = [one.all_done_s for one in recoveries if one.all_done_s is not None]
-        complete = (
-            seconds if len(seconds) == len(recoveries) else []
-        )  # a median of only the successful rounds would mislead
+        # A median of only the successful rounds would mislead.
+        complete = seconds if len(seconds) == len(recoveries) else []
         return figure(complete, "s", target, at_most=True, skip_reason=late if recoveries else skip_reason)
 
     return {
@@ -124,7 +124,8 @@ def main() -> None:
     parser.add_argument("--only", choices=tuple(HANDLERS), help="one of the two guarantees")
     options = parser.parse_args()
     rounds: list[dict[str, Recovery]] = []
-    runs, skip_reason = (1 if options.quick else 3), f"only {options.only} was asked for" if options.only else ""
+    runs = 1 if options.quick else 3
+    skip_reason = f"only {options.only} was asked for" if options.only else ""
     directory = disk_directory(options.directory)
     try:
         for run in range(runs):

@@ -5,6 +5,10 @@ Usage: `python -m bench.runners [--json] [--quick] [--threads]`
 A standalone executor runs no-op tasks in Python, Java, C, a remote worker and an HTTP service. For each kind, a round
 measures the maximum throughput, and then the latency of single tasks from offer to outcome. `--threads` breaks the CPU
 time down by thread.
+
+The executor is the part of a node that schedules tasks, and a *runner* is anything that runs them for it. To *offer* a
+task is to pass it to the executor. A `Source` says where handlers are loaded from, a `Form` whether they run in a
+process, in threads or in an event loop, and a `Lane` whether they are short or long and compute or wait.
 """
 
 from __future__ import annotations
@@ -28,9 +32,9 @@ from bench.workloads.remote import grpc_worker, http_service
 from quorate.executor import Form, Lane, Source
 
 HANDLERS = Path(__file__).with_name("handlers")
-WORKERS = 1  # plus the reserved worker, which gives two slots in processes
+WORKERS = 1  # the executor adds one for short tasks, so two processes run tasks
 WARM_TASKS = 30_000  # lets the JVM compile its hot code
-SHOWN_US = 0.3
+SHOWN_US = 0.3  # threads that use less CPU time per task are not listed
 
 
 @cache
@@ -61,6 +65,7 @@ class Kind:
 
 
 def _local(lane: Lane, source: Callable[[], Source]) -> Callable[[], AbstractContextManager[StandaloneExecutor]]:
+    """Return a `Kind.start` for runners that the executor starts itself. `source` is called late, as it may compile."""
     return lambda: standalone_executor(lane, source(), workers=WORKERS)
 
 
@@ -77,6 +82,8 @@ KINDS = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
+    """The size of a run: `tasks` for measuring throughput, and `singles` run one at a time for measuring latency."""
+
     rounds: int
     tasks: int
     singles: int

@@ -2,7 +2,8 @@
 
 Usage: `python -m bench.scale [--json] [--quick] [--threads]`
 
-Real nodes run on this machine with one worker each, and three of them vote. A ratio near 1 means that the cost does not
+Real nodes run on this machine with one worker each, and three of them vote in Raft. The ledger is the state that Raft
+replicates; it records the key (the integer ID) of every executed task. A ratio near 1 means that the cost does not
 grow.
 """
 
@@ -33,13 +34,15 @@ TASKS_PER_CALL = 10_000
 HOUR_S = 3_600.0
 VOTERS = 3
 METADATA_WITHIN_S = 20.0
-TEXT_HANDLER = "swallow"
+TEXT_HANDLER = "swallow"  # takes one string and does nothing
 EXECUTED_KEYS = 10**8
 NODE_CLUSTER_NAME = "quorate"  # the cluster name in the ledger of a regular node
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
+    """The size of a run: `seconds` per measurement, the cluster sizes in `nodes`, and `waiting` delayed tasks."""
+
     rounds: int
     seconds: float
     nodes: tuple[int, ...]
@@ -64,6 +67,7 @@ def cpu_s(processes: Sequence[psutil.Process]) -> float:
 
 
 def leader_of(running: RunningCluster) -> int:
+    """Return the process ID of the Raft leader."""
     return next(view.pid for view in running.client.nodes() if view.is_leader)
 
 
@@ -80,6 +84,7 @@ def measure_footprint(running: RunningCluster, kafka: str, values: dict[str, lis
 
 
 def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[float]], *, shows_threads: bool) -> None:
+    """Measure idle CPU use and the cost of a task at each cluster size, and with delayed tasks at the smallest."""
     costs: dict[int, float] = {}
     for nodes in size.nodes:
         where = directory / str(nodes)
@@ -110,13 +115,15 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
 def measure_single_nodes(directory: Path, kafka: str, values: dict[str, list[float]]) -> None:
     """Compare the cost of small tasks on a new ledger with that of large tasks, and of a ledger with many keys.
 
-    The cases alternate in short turns, because a shared machine's speed varies more within a minute than they differ.
+    The cases alternate in short turns, because the differences between them are smaller than the changes in a shared
+    machine's speed within a minute.
     """
 
     def cost_us(running: RunningCluster, text: str) -> float:
         return cost_of_task(running, RATE, TURN_S, handler=TEXT_HANDLER, arguments=(text,)).cpu_us
 
     def prepare(nodes: Sequence[dict[str, Any]]) -> None:
+        """Give the node a ledger with `EXECUTED_KEYS` executed keys before it starts."""
         (node,) = nodes
         ledger = Path(node["data_dir"]) / "ledger"
         sections = big_ledger(dense=EXECUTED_KEYS)

@@ -3,10 +3,12 @@
 Usage: `python -m bench.submit [--json] [--quick]`
 
 One program submits to three nodes through the API, both in batches and one at a time to an idle cluster. Batches are
-also submitted to an embedded node. Every submit waits for the broker's acknowledgment. The lane is paused during the
-batches, except in the `_running` figure, where the nodes run the tasks on the same cores. `submit_ones` uses 64 callers
-in one event loop, each submitting one task at a time. It is timed until all tasks have run, and reports the CPU time of
-the callers, the nodes and the broker.
+also submitted to an embedded node, which runs inside this process. Every submit waits for the broker's acknowledgment.
+During the batches, the lane (the scheduling class) of the tasks is paused so that none of them runs. The exception is
+the `_running` figure, where the nodes run the tasks on the same cores.
+
+The `submit_ones` figures use 64 callers in one event loop, each submitting one task at a time. They are timed until all
+tasks have run, and include the CPU time of the callers, the nodes and the broker.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ from quorate.executor import encode_arguments
 EMBEDDED_TASKS = 5_000  # per call, so that acknowledgments arrive while the rest is still being encoded
 TIMEOUT_S = 30.0
 CALLERS = 64
-QUIET_S = 1.0  # pause before single submits, for earlier tasks to be marked and committed
+QUIET_S = 1.0  # pause before single submits, so that the cluster has finished with earlier tasks
 PAUSE_S = 0.005
 
 
@@ -76,6 +78,7 @@ class Round:
 
 
 def many_per_s(client: Client, count: int) -> float:
+    """Submit `count` tasks in one call, and return the tasks per second."""
     arguments = [()] * count
     started = time.perf_counter()
     client.submit_many(HANDLER, arguments)
@@ -127,10 +130,12 @@ def cpu_s(nodes: RunningCluster) -> dict[str, float]:
 
 
 def executed(client: Client) -> int:
+    """Return the cluster's number of executed tasks, according to the most up-to-date node."""
     return max(node.executed for node in client.nodes())
 
 
 def embedded_per_s(node: Node, count: int) -> float:
+    """Submit `count` tasks directly to a node in this process, and return the tasks per second."""
     tasks = [NewTask(handler=HANDLER, arguments=encode_arguments((), {}))] * EMBEDDED_TASKS
     started = time.perf_counter()
     for _ in range(count // EMBEDDED_TASKS):
@@ -169,7 +174,7 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
         time.sleep(QUIET_S)
         waits = submit_latencies_ms(client, size.ones)
         client.pause(f"lane:{LANE}")
-        many_per_s(client, 1000)  # warm-up: key blocks grow gradually, and the first calls wait for them
+        many_per_s(client, 1000)  # warm-up: the first calls wait while nodes reserve growing ranges of task IDs
         api = many_per_s(client, size.many)
         client.resume(f"lane:{LANE}")
         running = many_per_s(client, size.many)
@@ -178,7 +183,7 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
         single_submits = measure_single_submits(nodes, size.callers_s)
     with embedded_node(kafka, directory / "embedded") as node:
         node.change_limit("pause", f"lane:{LANE}", None, who="bench", timeout_s=TIMEOUT_S)
-        embedded_per_s(node, EMBEDDED_TASKS)
+        embedded_per_s(node, EMBEDDED_TASKS)  # warm-up
         embedded = embedded_per_s(node, 2 * size.many)
     return Round(api_per_s=api, api_running_per_s=running, embedded_per_s=embedded, ones=single_submits, one_ms=waits)
 
@@ -192,6 +197,7 @@ def main() -> None:
             rounds = [measure(kafka, directory / str(number), size) for number in range(size.rounds)]
     finally:
         shutil.rmtree(directory, ignore_errors=True)
+    # `quantiles` returns p1 to p99, so index 49 is p50 and index 98 is p99.
     percentiles = [statistics.quantiles(result.one_ms, n=100) for result in rounds]
     figures = {
         "submit_many_per_s_api": figure([result.api_per_s for result in rounds], "1/s", 60_000),

@@ -88,7 +88,9 @@ def __getattr__(name: str) -> Any:
     return found
 
 
-if __name__ == "cluster":  # a checkout's folder, found by its old name
+# In a source checkout, `import cluster` finds this folder under the package's old name. Make that an alias of
+# `quorate.cluster`, so that no module is loaded twice.
+if __name__ == "cluster":
     from quorate.old_names import stand_in
 
     stand_in(__name__)

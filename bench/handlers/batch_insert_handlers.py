@@ -20,11 +20,13 @@ def connection() -> psycopg.Connection:
 
 @handler
 def insert_row(number: int, note: str, context: Context) -> None:
+    """Insert one row. The task's unique ID, `context.key`, is the primary key, so a repeated run adds nothing."""
     connection().execute("INSERT INTO readings VALUES (%s, %s, %s) ON CONFLICT DO NOTHING", (context.key, number, note))
 
 
 @handler(batch=Batch(size=500, wait_s=0.2))
 def insert_rows(calls: list[Call]) -> None:
+    """Insert one row per task in a single statement, passing each column as an array."""
     columns = [list(column) for column in zip(*((call.key, *call.args) for call in calls), strict=True)]
     connection().execute(
         "INSERT INTO readings SELECT * FROM unnest(%s::bigint[], %s::integer[], %s::text[]) ON CONFLICT DO NOTHING",

@@ -1,6 +1,9 @@
 """Handlers for the guarantee, recovery and failover benchmarks, in exactly-once and at-least-once variants.
 
-A task's effect is a record in a file, with its key and the time. A check looks the key up in that file.
+A task's effect is a record in a file, with the task's key (its integer ID) and the time. An exactly-once task is
+claimed by one node before it runs. If that node dies, another calls the handler's *check*, which returns whether the
+effect has happened, and runs the task again if not. Handlers without a `guarantee` are at-least-once. `lane` declares
+whether a handler's tasks are short or long, and whether they compute or wait.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ def read_effects(file: Path) -> list[tuple[int, float]]:
 
 @handler(lane="cpu-short")
 def leave_run(file: str, context: Context) -> None:
+    """Record that this task ran."""
     record_effect(file, context.key)
 
 
@@ -46,6 +50,7 @@ def noop_once() -> None:
 
 @handler(lane="cpu-short")
 def start_repeatable(submitted_ns: int, file: str) -> None:
+    """Record when this task started, for measuring latency."""
     note_start(submitted_ns, file)
 
 
@@ -55,6 +60,7 @@ def _not_started(submitted_ns: int, file: str) -> bool:
 
 @handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_not_started, is_fencing=True))
 def start_once(submitted_ns: int, file: str) -> None:
+    """Like `start_repeatable`, but exactly-once."""
     note_start(submitted_ns, file)
 
 
@@ -83,9 +89,11 @@ def _has_effect(file: str, context: Context) -> bool:
 
 @handler(lane="cpu-short")
 def work_repeatable(file: str, context: Context) -> None:
+    """Compute for 2 ms, and then record the effect."""
     _work(file, context.key)
 
 
 @handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(_has_effect, settle_s=SETTLE_S))
 def work_once(file: str, context: Context) -> None:
+    """Like `work_repeatable`, but exactly-once."""
     _work(file, context.key)

@@ -1,4 +1,7 @@
-"""The functions that the benchmarks run as tasks."""
+"""The functions that the benchmarks run as tasks.
+
+They append timestamped events to `file`, which the benchmark reads afterward.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,12 @@ FAIRNESS_TASK_S = 0.5
 
 
 def note_start(submitted_ns: int, file: str) -> None:
+    """Record the submit time and the start time of a short task, both on the monotonic clock."""
     record_event(file, Event.SHORT_STARTED, submitted_ns)
 
 
 def note_due(due_ms: int, file: str) -> None:
+    """Record the due time and the start time of a delayed task, both on the wall clock."""
     now_ns = time.time_ns()
     record_event(file, Event.SHORT_STARTED, due_ms * 1_000_000, now_ns)
 

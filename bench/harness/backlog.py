@@ -1,4 +1,8 @@
-"""The broker of a benchmark, and a fast way to fill its task log."""
+"""Provides the Kafka broker of a benchmark, and writes tasks directly to it, which is faster than submitting them.
+
+The task log is the Kafka topic from which nodes read tasks. A record's key is the task's integer ID. All topics of one
+cluster share a name prefix.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +76,7 @@ def make_topics(kafka: str, prefix: str) -> None:
 
 
 def task_record(queue: QueueId, *arguments: object) -> bytes:
-    """Return the record of a task in `queue` that is submitted now."""
+    """Return the Kafka record value of a task that is submitted now. `queue` names its handler."""
     encoded, now_ms = encode_arguments(arguments, {}), time.time_ns() // 1_000_000
     return header_of(queue) + encode_envelope(Envelope(handler=queue.handler, arguments=encoded, submitted_ms=now_ms))
 
@@ -108,6 +112,7 @@ def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atom
         for partition, records in by_partition.items():
             queued += producer.produce_batch(topic, records, partition=partition)
         producer.poll(0)
+    # Records that are still undelivered, plus those that the producer did not accept.
     left = producer.flush(FILL_WITHIN_S) + len(keys) - queued
     if left or failed:
         raise RuntimeError(f"{left + len(failed)} of {len(keys)} tasks were not stored: {failed[:1]}")

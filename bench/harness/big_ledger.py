@@ -2,6 +2,8 @@
 
 Running a billion tasks would take hours. Instead, the ledger's own tables and storage code write a snapshot into each
 node's directory before its first start. The empty journal there continues after the snapshot.
+
+The ledger is the state that Raft replicates. Among other things, it records the keys (integer IDs) of executed tasks.
 """
 
 from __future__ import annotations
@@ -27,12 +29,13 @@ LAST_INDEX, TERM = 1_000, 1
 
 
 def big_ledger(*, dense: int = DENSE_KEYS, scattered: int = SCATTERED_KEYS) -> list[tuple[str, bytes]]:
-    """Return the sections of the large ledger's snapshot."""
+    """Return the (name, data) sections of a snapshot with `dense` consecutive and `scattered` random executed keys."""
     ledger = LedgerMachine()
+    # `from_ranges` takes a flat list of half-open ranges: [first, stop, first, stop, ...].
     ledger.executed.mark(from_ranges([1, dense + 1]), Outcome.DONE)
     chosen = sorted(random.Random(1).sample(range(dense + 1, KEYS_END), scattered))
     ledger.executed.mark(from_ranges([bound for key in chosen for bound in (key, key + 1)]), Outcome.DONE)
-    ledger.blocks.next_key = KEYS_END
+    ledger.blocks.next_key = KEYS_END  # new tasks get keys beyond the executed ones
     return list(ledger.freeze())
 
 
@@ -44,6 +47,7 @@ def put_on_disk(
     founders: Sequence[str],
     cluster: str = CLUSTER,
 ) -> None:
+    """Create the data directory of `node` with this snapshot. `founders` are the addresses of all Raft members."""
     directory.mkdir(parents=True)
     storage = open_storage(
         DirectoryDisk(directory),
@@ -54,6 +58,7 @@ def put_on_disk(
         boot_id="",
     )
     storage.journal.setCurrentTerm(TERM, None)
+    # A snapshot names the last two Raft log entries that it covers, each as (command, index, term).
     head = SnapshotHead(
         last=(NO_OPERATION, LAST_INDEX, TERM),
         before=(NO_OPERATION, LAST_INDEX - 1, TERM),
@@ -63,4 +68,4 @@ def put_on_disk(
     for name, data in sections:
         writer.write_section(name, data)
     writer.finish()
-    storage.journal._destroy()
+    storage.journal._destroy()  # pysyncobj's name for closing the journal

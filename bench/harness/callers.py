@@ -1,4 +1,8 @@
-"""Load generators for the ledger: threads that wait for each response, and a window of concurrent batches."""
+"""Load generators for the benchmarks of the ledger, which is the state that Raft replicates.
+
+`closed_loop` uses threads that each wait for a response before the next call. `windowed` keeps a fixed number of
+asynchronous calls in flight from one thread.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +59,7 @@ def percentile(ordered: list[float], percent: float) -> float:
 
 def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> CallResults:
     """Repeat `call` in each of `threads` threads for `seconds`, at least once. An exception counts as a failure."""
+    # Each thread has its own response times, latencies and failure count, so no lock is needed.
     ends = [array("d") for _ in range(threads)]
     latencies = [array("d") for _ in range(threads)]
     failed = [0] * threads

@@ -1,4 +1,7 @@
-"""Compiles Java and C handlers against the executor's API, using the compilers on this machine."""
+"""Compiles Java and C handlers against the executor's API, using the compilers on this machine.
+
+The executor is the part of a node that runs tasks. It loads the compiled jar or library from the returned `Source`.
+"""
 
 from __future__ import annotations
 

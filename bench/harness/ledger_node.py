@@ -1,4 +1,11 @@
-"""One node of the ledger benchmarks: a `KeyService` process that executes the commands of `node_group.py`."""
+"""One node of the ledger benchmarks: a `KeyService` process that executes the commands of `node_group.py`.
+
+The ledger is the state that Raft replicates, and `KeyService` is its API. A key is the integer ID of a task. Keys are
+reserved in blocks. A *claim* takes the exclusive right to run a key, and a *mark* records it as executed.
+
+Each line on standard input is a JSON command such as `{"do": "claims", "threads": 64, "seconds": 4}`. It is answered
+with one line of JSON on standard output.
+"""
 
 from __future__ import annotations
 
@@ -50,12 +57,12 @@ class Node:
         keys = itertools.count(self._block().start)  # `next` is atomic under the GIL, so no key is used twice
 
         def claim() -> None:
-            self._service.claim([(next(keys), 0)], timeout_s=CALL_TIMEOUT_S)
+            self._service.claim([(next(keys), 0)], timeout_s=CALL_TIMEOUT_S)  # 0: no earlier attempt has failed
 
         before = self._service.statistics().commit_index
-        answered = closed_loop(claim, threads=threads, seconds=seconds).as_json()
-        entries = self._service.statistics().commit_index - before
-        return answered | {"calls_per_entry": answered["answered"] / max(1, entries)}
+        results = closed_loop(claim, threads=threads, seconds=seconds).as_json()
+        entries = self._service.statistics().commit_index - before  # concurrent calls share a Raft log entry
+        return results | {"calls_per_entry": results["answered"] / max(1, entries)}
 
     def marks(self, window: int, seconds: float, interleaved: bool) -> dict[str, Any]:
         """Mark batches of keys as executed, with `window` calls in flight."""
@@ -64,9 +71,9 @@ class Node:
         def execute() -> Future[Any]:
             return self._service.execute_future(next(batches), timeout_s=CALL_TIMEOUT_S)
 
-        answered = windowed(execute, window=window, seconds=seconds)
-        marked = len(answered.latencies_s) * BATCH_KEYS
-        return answered.as_json() | {"marks_per_s": marked / answered.elapsed_s}
+        results = windowed(execute, window=window, seconds=seconds)
+        marked = len(results.latencies_s) * BATCH_KEYS
+        return results.as_json() | {"marks_per_s": marked / results.elapsed_s}
 
     def probe(self) -> dict[str, Any]:
         """Start requesting a claim every `PROBE_EVERY_S`, without waiting for responses."""
@@ -108,6 +115,7 @@ class Node:
         while True:
             block = next_block.result(CALL_TIMEOUT_S)
             next_block = self._service.reserve_future(BLOCK_KEYS, timeout_s=CALL_TIMEOUT_S)
+            # Interleaved, the block is split into three parts that each have every third key.
             step = NODES if interleaved else 1
             for part in (range(block.start + offset, block.stop, step) for offset in range(step)):
                 for first in range(0, len(part) - BATCH_KEYS + 1, BATCH_KEYS):

@@ -21,6 +21,7 @@ import psutil
 
 
 def bench_options(description: str | None) -> argparse.ArgumentParser:
+    """Return a parser with the options that every benchmark has."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--json", action="store_true", help="the last line is one JSON object")
     parser.add_argument("--quick", action="store_true", help="do fewer runs, to finish in a minute or two")

@@ -27,6 +27,8 @@ class EventRecord(NamedTuple):
 
     `number` is a long task's sequence number, the key for `RAN`, a delayed task's due time, or otherwise the submit
     time. Times are in nanoseconds: wall-clock for a delayed task, and monotonic for all others.
+
+    A key is the integer ID of a task. `at_ns` is when the event happened.
     """
 
     event: Event
@@ -40,7 +42,7 @@ class EventRecord(NamedTuple):
 
 
 _RECORD = struct.Struct("<BQQ")
-_open_files: dict[str, int] = {}
+_open_files: dict[str, int] = {}  # file descriptors by path, kept open for the life of the process
 
 
 def record_event(file: str, event: Event, number: int, at_ns: int = 0) -> None:

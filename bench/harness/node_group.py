@@ -1,7 +1,8 @@
 """Runs three ledger node processes on loopback, and controls them with JSON lines on standard input and output.
 
-Each process embeds its key service and calls it from its own threads. The same protocol drives Quorate's nodes
-(`bench.harness.ledger_node`) and stock pysyncobj (`bench.peers.stock_pysyncobj`), so both get the same load.
+The ledger is the state that Raft replicates. Each process embeds one Raft member and calls it from its own threads. The
+same protocol drives Quorate's nodes (`bench.harness.ledger_node`) and stock pysyncobj (`bench.peers.stock_pysyncobj`),
+so both get the same load.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ def disk_directory(where: Path | None) -> Path:
         for mount in psutil.disk_partitions(all=True)
         if parent == Path(mount.mountpoint) or Path(mount.mountpoint) in parent.parents
     ]
+    # The longest mount point is the one that holds `parent`.
     if mounts and max(mounts, key=lambda mount: len(mount.mountpoint)).fstype in IN_MEMORY:
         raise SystemExit(f"{parent} is held in memory, so flushing costs nothing there: give --directory on a disk")
     return Path(tempfile.mkdtemp(prefix="quorate-bench-", dir=parent))
@@ -52,6 +54,8 @@ class Memory:
 
 
 class NodeProcess:
+    """One node, run as `python -m module`. Its standard error goes to `log`."""
+
     def __init__(self, module: str, arguments: Sequence[str], log: Path) -> None:
         self._answers: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
         self._log = log
@@ -115,6 +119,7 @@ class NodeProcess:
         self._reader.join()
 
     def _read(self) -> None:
+        """Queue each response, and then None when the process closes its output."""
         assert self._child.stdout is not None
         with self._child.stdout as lines:
             for line in lines:
@@ -126,7 +131,10 @@ class NodeProcess:
 
 
 class NodeGroup:
-    """A context manager that starts the nodes and waits until they are ready. It removes `directory` on exit."""
+    """A context manager that starts the nodes and waits until they are ready. It removes `directory` on exit.
+
+    Each node runs `module` with its own address, all addresses, its data directory and then `arguments`.
+    """
 
     def __init__(self, module: str, directory: Path, *arguments: str, nodes: int = 3) -> None:
         self._module, self.directory, self._arguments = module, directory, arguments
@@ -151,6 +159,7 @@ class NodeGroup:
         return self.directory / f"node-{self.addresses.index(address) + 1}"
 
     def start(self, address: str) -> NodeProcess:
+        """Start or restart the node at `address`, without waiting until it is ready."""
         directory = self.data_directory(address)
         self.directory.mkdir(parents=True, exist_ok=True)
         arguments = [address, ",".join(self.addresses), str(directory), *self._arguments]

@@ -1,8 +1,8 @@
 """An open-loop load generator, which submits at a steady rate regardless of responses.
 
 Each thread makes every nth call, so a slow call delays only that thread's calls. The lateness of the calls is reported,
-because a submitter that falls behind measures a lower rate. Peers also use this module, so it must depend only on the
-standard library.
+because a submitter that falls behind measures a lower rate. The task queues that Quorate is compared with also use this
+module, so it must depend only on the standard library.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class LoadResult:
     late_p99_ms: float
     took_p50_ms: float
     took_p99_ms: float
-    why: str = ""  # the first failure
+    why: str = ""  # the `repr` of the first exception, or empty
 
     def as_json(self) -> dict[str, Any]:
         return asdict(self)

@@ -19,7 +19,14 @@ FLOOD_HANDLERS = ("bench.handlers.flood_handlers",)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningCluster:
-    """A running cluster. `client` connects to all nodes, and `nodes` has their descriptions from `quorate up`."""
+    """A running cluster.
+
+    Attributes:
+        cluster: Starts and kills the node processes.
+        client: A client that connects to all nodes.
+        nodes: Each node's description from `quorate up`, with entries such as "name", "pid" and "api".
+        prefix: The name prefix of the cluster's Kafka topics.
+    """
 
     cluster: LocalCluster
     client: Client

@@ -1,6 +1,7 @@
 """Counts the runs of no-op tasks cheaply, in one memory-mapped file per worker process.
 
-This module must depend only on the standard library.
+The workers of other task queues import this module in their own virtual environments, so it must depend only on the
+standard library. The files are in the directory $BENCH_COUNTS.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ def count_run() -> None:
 
 
 def _map(file: Path) -> mmap.mmap:
+    """Create `file` with a count of zero, and map it into memory."""
     with file.open("wb+") as opened:
         opened.write(bytes(_COUNT.size))
         opened.flush()

@@ -1,4 +1,7 @@
-"""Runs three etcd processes on loopback with default settings (every entry is flushed), and measures gRPC puts."""
+"""Runs three etcd processes on loopback with default settings (every entry is flushed), and measures gRPC puts.
+
+`bench.ledger` compares a put in etcd with a write to Quorate's own Raft group.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ class EtcdGroup:
 
     def __init__(self, directory: Path, *, nodes: int = 3) -> None:
         self.directory = directory
-        ports = free_ports(2 * nodes)
+        ports = free_ports(2 * nodes)  # for each node, a client port and then a peer port
         self._peers = {f"etcd-{n + 1}": f"http://127.0.0.1:{ports[2 * n + 1]}" for n in range(nodes)}
         self.addresses = [f"127.0.0.1:{ports[2 * n]}" for n in range(nodes)]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -91,6 +94,7 @@ class EtcdGroup:
         raise RuntimeError(f"etcd found no leader within {READY_WITHIN_S:g} s: see the logs in {self.directory}")
 
     def puts(self, *, callers: int, seconds: float) -> dict[str, Any]:
+        """Keep `callers` puts in flight at the leader for `seconds`, and return their rate and latencies."""
         return Calls(self.leader(), PUT, put_requests()).run(callers=callers, seconds=seconds).as_json()
 
     def stop(self) -> None:
@@ -100,6 +104,7 @@ class EtcdGroup:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def _status(self, address: str) -> dict[str, Any] | None:
+        """Return a member's `etcdctl endpoint status`, or None if it does not respond."""
         command = ["etcdctl", "--endpoints", address, "endpoint", "status", "--write-out", "json"]
         done = subprocess.run(
             command, env={"ETCDCTL_API": "3", "PATH": "/usr/local/bin:/usr/bin:/bin"}, capture_output=True, check=False

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from bench.harness.callers import CallResults
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+# HTTP/2 frame types, and then frame flags.
 DATA, HEADERS, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0x0, 0x1, 0x4, 0x6, 0x7, 0x8
 END_STREAM, ACK, END_HEADERS = 0x1, 0x1, 0x4
 FRAME_HEADER_BYTES = 9
@@ -23,6 +24,7 @@ RECEIVE_BYTES = 1 << 16
 
 
 def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    """Encode an HTTP/2 frame: 3 bytes of length, the type, the flags, 4 bytes of stream ID, and the payload."""
     return len(payload).to_bytes(3, "big") + bytes((kind, flags)) + stream.to_bytes(4, "big") + payload
 
 
@@ -57,8 +59,8 @@ class Calls:
         self._received = bytearray()
         self._next_stream = 1
         self._sent_at: dict[int, float] = {}
-        self._with_data: set[int] = set()
-        self._out = bytearray()
+        self._with_data: set[int] = set()  # open streams that have received a DATA frame
+        self._out = bytearray()  # frames that have not been sent yet
         self._answered_at: list[float] = []
         self._latencies_s: list[float] = []
         self._failed = 0
@@ -88,9 +90,11 @@ class Calls:
         return CallResults.of(elapsed_s, self._answered_at, self._latencies_s, self._failed)
 
     def _send(self, now: float) -> None:
+        """Buffer one call on a new stream. The streams of a client have odd IDs."""
         stream, self._next_stream = self._next_stream, self._next_stream + 2
         message = next(self._requests)
         self._out += _frame(HEADERS, END_HEADERS, stream, self._headers)
+        # gRPC prefixes a message with a compression flag and its length.
         self._out += _frame(DATA, END_STREAM, stream, b"\x00" + len(message).to_bytes(4, "big") + message)
         self._sent_at[stream] = now
 

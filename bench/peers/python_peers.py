@@ -26,13 +26,16 @@ ROOT = Path(__file__).parents[2]
 POLL_INTERVAL_S = 0.02
 FILL_WITHIN_S = 120.0
 STALL_TIMEOUT_S = 30.0
-QUICK_SHARE = 0.3
+QUICK_SHARE = 0.3  # fraction of the tasks that a quick run uses
 UNTIMED_SHARE = 0.1  # fraction of the tasks that is not timed, because workers may still be starting
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Peer:
-    """Another task queue. `worker` is its worker command, and `tasks` amounts to about five seconds of work."""
+    """Another task queue. `worker` is its worker command, and `tasks` amounts to about five seconds of work.
+
+    `module` defines its no-op task, and `requirements` are installed with pip.
+    """
 
     module: str
     requirements: tuple[str, ...]
@@ -111,9 +114,9 @@ def _watch(counts: Path, count: int, log: Path) -> Iterator[tuple[float, int]]:
 
 
 def steady_rate(samples: Sequence[tuple[float, int]]) -> float:
-    """Return the throughput, excluding the first tenth of the tasks."""
+    """Return the throughput from (time, tasks run) samples, excluding the first tenth of the tasks."""
     end, count = samples[-1]
-    begin, before = next(sample for sample in samples if sample[1] >= count * UNTIMED_SHARE)
+    begin, before = next((at, done) for at, done in samples if done >= count * UNTIMED_SHARE)
     if end <= begin:
         raise PeerMissing(f"{count} tasks were too few to be timed")
     return (count - before) / (end - begin)

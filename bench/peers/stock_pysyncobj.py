@@ -1,7 +1,8 @@
 """One node of unmodified pysyncobj, driven by `bench/harness/node_group.py` with the same load as Quorate's nodes.
 
-A replicated method stands in for `claim`. The journal is a file, but the library never flushes it. Batching is turned
-off, because by default entries are sent once per period and a caller waits for a tenth of a second.
+pysyncobj is the Raft library on which Quorate builds. A replicated method stands in for Quorate's `claim`, which takes
+the exclusive right to run a task. The journal is a file, but the library never flushes it. Batching is turned off,
+because by default entries are sent once per period and a caller waits for a tenth of a second.
 """
 
 from __future__ import annotations
@@ -28,10 +29,11 @@ class Claims(SyncObj):  # type: ignore[misc]
             appendEntriesUseBatch=False, journalFile=str(directory / "journal"), fullDumpFile=str(directory / "dump")
         )
         super().__init__(listen, others, conf)
-        self._claims: dict[int, tuple[int, int]] = {}
+        self._claims: dict[int, tuple[int, int]] = {}  # the holder's session and the attempt, by task key
 
     @replicated  # type: ignore[untyped-decorator]
     def claim(self, session: int, key: int) -> bool:
+        """Give the task `key` to `session`, which identifies a node. Return False if it is already claimed."""
         if key in self._claims:
             return False
         self._claims[key] = (session, 1)
@@ -39,6 +41,8 @@ class Claims(SyncObj):  # type: ignore[misc]
 
 
 class Node:
+    """Implements each command as a method. A command is a JSON line on standard input whose "do" names the method."""
+
     def __init__(self, claims: Claims) -> None:
         self._claims = claims
 
@@ -55,6 +59,7 @@ class Node:
         return {"leader": None if node is None else node.id}
 
     def claims(self, threads: int, seconds: float) -> dict[str, Any]:
+        """Claim new keys from `threads` threads for `seconds`, and return the rate and latencies."""
         keys = itertools.count(time.time_ns())
 
         def claim() -> None:

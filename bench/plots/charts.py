@@ -1,4 +1,9 @@
-"""Draws the benchmark results: figures against their targets, comparisons with other systems, and the leader's cost."""
+"""Draws the benchmark results: figures against their targets, comparisons with other systems, and the leader's cost.
+
+A report is the JSON output of one benchmark. Its "figures" map the name of each metric to a summary with "median",
+"min", "max", "unit", "target" and "at_most" (whether the target is an upper bound). Its "peers" hold the figures of
+other systems. The leader is the node that leads the Raft group.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +21,7 @@ FACTOR_MAX = 1000.0  # caps the bar of a time that is close to zero
 
 def draw(reports: Sequence[Mapping[str, Any]], where: Path) -> str:
     """Write the charts into `where`, and return a message for the user."""
+    # `Figure` is matplotlib's class, or None if matplotlib is not installed.
     if Figure is None:
         return NOT_INSTALLED
     pictures = {"targets.svg": _targets_chart(reports), "peers.svg": _peers_chart(reports)}
@@ -32,11 +38,12 @@ def times_better(summary: Mapping[str, Any]) -> float:
     value, target = float(summary["median"]), float(summary["target"])
     if value == target:
         return 1.0
-    better, worse = (target, value) if summary["at_most"] else (value, target)
-    return min(FACTOR_MAX, better / worse) if worse else FACTOR_MAX
+    numerator, denominator = (target, value) if summary["at_most"] else (value, target)
+    return min(FACTOR_MAX, numerator / denominator) if denominator else FACTOR_MAX
 
 
 def _targets_chart(reports: Sequence[Mapping[str, Any]]) -> Any:
+    """Draw the factor by which each figure beats or misses its target."""
     rows = [
         (f"{report['bench']}: {name}", times_better(summary), _format_value(summary))
         for report in reports
@@ -74,6 +81,7 @@ def _leader_chart(figures: Mapping[str, Any]) -> Any:
         "cpu_us_of_leader": ("for a task, us", 1.0),
     }
     for axes, (name, (title, factor)) in zip(picture.subplots(1, 2), series.items(), strict=True):
+        # The summaries by cluster size, from figures with names such as `cpu_us_of_leader_6_nodes`.
         found = {
             int(figure.removeprefix(f"{name}_").removesuffix("_nodes")): summary
             for figure, summary in figures.items()
@@ -96,6 +104,7 @@ def _format_value(summary: Mapping[str, Any]) -> str:
 
 
 def _bars(rows: Sequence[tuple[str, float, str]], colours: Sequence[str], *, from_value: float) -> tuple[Any, Any]:
+    """Draw one bar per (label, value, annotation) row on a log scale, and return the picture and its axes."""
     picture = Figure(figsize=(9, 1 + LINE_INCHES * len(rows)), layout="constrained")
     axes = picture.subplots()
     positions = range(len(rows))

@@ -1,4 +1,10 @@
-"""Draws two charts of a flood of long tasks: the waits of short tasks, and the sizes of the worker pools."""
+"""Draws two charts of a flood of long tasks: the waits of short tasks, and the sizes of the worker pools.
+
+`bench.lanes` runs the flood and uses `sampled` to observe the node meanwhile. A *lane* is a class of tasks with similar
+cost, and a handler's *label* is the lane that the node has learned for it. A *slot* is the capacity to run one task.
+The *form* of a worker process says how it runs tasks: one at a time, in threads or in an event loop. `kind` is the type
+of flood, a key of `TITLES`.
+"""
 
 from __future__ import annotations
 
@@ -27,14 +33,16 @@ NOT_INSTALLED = "no picture drawn: matplotlib is not installed (pip install -e '
 TARGET_WAIT_MS = 20.0
 OWN_COLOUR = "#1f6f8b"
 LANE_COLOURS = {"cpu-short": OWN_COLOUR, "cpu-long": "#c05020", "io-short": "#5aa84f", "io-long": "#8a5ab5"}
-NOTES_MAX = 6
-LINEAR_UP_TO = 4
+NOTES_MAX = 6  # label changes that are marked in a chart
+LINEAR_UP_TO = 4  # the y-axis of the pools is logarithmic above this value
 SAMPLE_EVERY_S = 0.1
 TITLES = {"sleep": "the long ones sleep", "burn": "the long ones compute"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneSample:
+    """The numbers of queued tasks, running tasks and slots of one lane."""
+
     queued: int = 0
     running: int = 0
     slots: int = 0
@@ -56,7 +64,7 @@ class Run:
     flood: Flood
     began_s: float
     samples: Sequence[Sample]
-    reasons: Sequence[tuple[float, str, str, str]]
+    reasons: Sequence[tuple[float, str, str, str]]  # (time, subject, decision, reason)
 
 
 @contextlib.contextmanager
@@ -108,6 +116,7 @@ def draw_flood(run: Run, kind: str, where: Path) -> str:
 
 
 def _waits_chart(run: Run, kind: str) -> Any:
+    """Draw the wait of each short task above the queue length of each lane."""
     picture = Figure(figsize=(8, 4.2), layout="constrained")
     upper, lower = picture.subplots(2, 1, sharex=True, height_ratios=(3, 1))
     shorts = run.flood.shorts
@@ -128,6 +137,7 @@ def _waits_chart(run: Run, kind: str) -> Any:
 
 
 def _pools_chart(run: Run, kind: str) -> Any:
+    """Draw the slots and running tasks of each lane, and the number of worker processes of each form."""
     picture = Figure(figsize=(8, 5.0), layout="constrained")
     upper, middle, lower = picture.subplots(3, 1, sharex=True)
     _draw_lane_lines(upper, run, lambda lane: lane.slots)
@@ -150,7 +160,7 @@ def _pools_chart(run: Run, kind: str) -> Any:
 
 
 def _draw_lane_lines(axes: Any, run: Run, number: Callable[[LaneSample], int]) -> None:
-    """Draw a line for each lane that ever had tasks."""
+    """Draw a line for each lane that ever had tasks. `number` selects the value to plot."""
     for lane, colour in LANE_COLOURS.items():
         lane_samples = [sample.lanes.get(lane, LaneSample()) for sample in run.samples]
         if any(one.queued or one.running for one in lane_samples):

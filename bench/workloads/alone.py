@@ -1,4 +1,9 @@
-"""Runs no-op tasks on a standalone executor, to measure the overhead of running a task."""
+"""Runs no-op tasks on a standalone executor, to measure the overhead of running a task.
+
+The executor is the part of a node that runs tasks in worker processes. Standalone, it uses neither Kafka nor Raft:
+tasks are *offered* to it directly, and it reports their outcomes through a callback. A lane is a class of tasks with
+similar cost, and `Executor.room` returns how many more tasks a lane can take.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ from quorate.executor import Executor, Lane, Outcome, Source, Status, Task, enco
 
 ARGUMENTS = encode_arguments((), {})
 OUTCOMES_DEADLINE_S = 60.0
-OFFERED_MAX = 1_000
+OFFERED_MAX = 1_000  # tasks per offer
 
 
 class StandaloneExecutor:
@@ -20,7 +25,7 @@ class StandaloneExecutor:
     def __init__(self, lane: Lane, **options: object) -> None:
         self._lane = lane
         self._changed = threading.Condition()
-        self._ended = 0
+        self._ended = 0  # number of outcomes in the current measurement
         self._next_key = 1
         self.executor = Executor(on_outcomes=self._count_outcomes, **options)  # type: ignore[arg-type]
         self.executor.start()
@@ -33,9 +38,11 @@ class StandaloneExecutor:
 
     def _offer(self, count: int) -> None:
         first, self._next_key = self._next_key, self._next_key + count
+        # The fields are the sequence number, the task's key (its ID), the attempt, the handler and the arguments.
         self.executor.offer([Task(n, n, 1, "noop", ARGUMENTS) for n in range(first, first + count)])
 
     def _wait_for_more(self, seen: int) -> int:
+        """Wait until more than `seen` tasks have ended, and return how many have."""
         with self._changed:
             if not self._changed.wait_for(lambda: self._ended > seen, OUTCOMES_DEADLINE_S):
                 raise RuntimeError(f"no outcome for {OUTCOMES_DEADLINE_S:g} s, or a task failed; {seen} had ended")

@@ -25,22 +25,22 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
     topic = f"{fresh_prefix()}.bare"
     ensure_topics(kafka, [topic], timeout_s=TIMEOUT_S)
     producer = TaskProducer(kafka, acks="1", name="bare", linger_ms=PROMPT_LINGER_MS)
-    sent: list[None] = []
+    sent: list[None] = []  # one element per record: a counter that threads can increase without a lock
 
     def submit(_due: float = 0.0) -> None:
         sent.append(None)
-        (why,) = producer.produce_many([(topic, bytes(8), TIMESTAMP.pack(time.monotonic_ns()))], timeout_s=TIMEOUT_S)
-        if why is not None:
-            raise RuntimeError(f"Kafka did not take a record: {why}")
+        (error,) = producer.produce_many([(topic, bytes(8), TIMESTAMP.pack(time.monotonic_ns()))], timeout_s=TIMEOUT_S)
+        if error is not None:
+            raise RuntimeError(f"Kafka did not take a record: {error}")
 
     try:
         with _reading(kafka, topic) as trips_s:
             _repeat_until_received(submit, trips_s, 1)  # wait until the consumer has its partitions
             _repeat_until_received(lambda: time.sleep(0.01), trips_s, len(sent))
-            first = len(sent)
+            warm_up_records = len(sent)
             open_loop(submit, per_s=per_s, seconds=seconds, threads=threads)
             _repeat_until_received(lambda: time.sleep(0.01), trips_s, len(sent))
-            return sorted(trips_s[first:])
+            return sorted(trips_s[warm_up_records:])
     finally:
         producer.stop()
 
@@ -69,6 +69,7 @@ def _reading(kafka: str, topic: str) -> Iterator[list[float]]:
 
 
 def _repeat_until_received(step: Callable[[], object], trips_s: list[float], count: int) -> None:
+    """Call `step` repeatedly until the consumer has appended `count` latencies to `trips_s`."""
     deadline = time.monotonic() + TIMEOUT_S
     while len(trips_s) < count:
         if time.monotonic() > deadline:

@@ -1,8 +1,9 @@
 """Measure how fast real nodes run a backlog. This is the part of `bench.noop` that needs a cluster.
 
-The backlog is written in one Kafka transaction, so the nodes see all of it appear together. A pause would not do: nodes
-index and cache paused tasks, and that work would go unmeasured. The clock runs from the first executed key to the last,
-as one node reports them. Polling costs that node some time, and the last report can be one poll late.
+The backlog is written in one Kafka transaction, so the nodes see all of it appear together. Pausing the handler while
+submitting would not work, because nodes read and cache paused tasks, and that work would go unmeasured. The clock runs
+from the first executed task to the last, as one node reports them. Polling costs that node some time, and the last
+report can be one poll late.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.values.log.queues import QueueId
 
 HANDLERS = ("bench.handlers.noop_handlers",)
-LANE = "cpu-short"
+LANE = "cpu-short"  # the scheduling class of the tasks
 POLL_INTERVAL_S = 0.05
 STALL_TIMEOUT_S = 20.0
 
@@ -62,6 +63,8 @@ def fill_lane(running: RunningCluster, kafka: str, tasks: int, *, handler: str =
 
 
 def _measure_progress(client: Client, tasks: int, processes: list[psutil.Process]) -> DrainResult:
+    """Poll one node until `tasks` tasks are executed, and measure from the first poll that shows progress."""
+    # `first` and `start` are baselines: (time, executed tasks, CPU seconds).
     first: tuple[float, int, float] | None = None
     seen, seen_at = 0, time.monotonic()
     start = seen_at, 0, cpu_seconds(processes)  # used if a tiny backlog is finished between two polls
@@ -83,6 +86,7 @@ def _measure_progress(client: Client, tasks: int, processes: list[psutil.Process
 
 
 def with_children(pids: list[int]) -> list[psutil.Process]:
+    """Return these processes and all their descendants."""
     nodes = [psutil.Process(pid) for pid in pids]
     return [*nodes, *(child for node in nodes for child in node.children(recursive=True))]
 

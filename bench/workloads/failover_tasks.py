@@ -30,7 +30,7 @@ RESUME_WINDOW_S = 0.5  # the tasks submitted this soon after the kill cover all 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failover:
-    """The result of one failover. Times are in seconds since the kill."""
+    """The result of one failover. `submits_answered_again_s` and `executions_resumed_s` count from the kill."""
 
     tasks_per_s: float  # acknowledged before the kill
     submits_answered_again_s: float
@@ -42,11 +42,13 @@ class Failover:
 
 
 def measure(directory: Path, tasks_per_s: float) -> Failover:
+    """Start a cluster with its own broker, submit at a steady rate, and kill the leader after the warm-up."""
     file = directory / "runs"
     batch_times: list[tuple[float, float]] = []  # request and response time of each batch
-    submitted_at: dict[int, float] = {}  # submit time by acknowledged key
+    submitted_at: dict[int, float] = {}  # submit time by key (the task's ID), for acknowledged tasks
     with running_cluster(directory / "cluster", HANDLERS, None) as running:
         client = running.client
+        # The handler "leave_run" appends the task's key and the time to `file`.
         tasks = [new_task("leave_run", (str(file),)) for _ in range(BATCH_TASKS)]
         client.wait([one.key for one in client.submit_tasks(tasks)], timeout_s=FINISH_WITHIN_S)  # warm-up
         ends_at = time.monotonic() + WARM_UP_S + AFTER_KILL_S
@@ -64,13 +66,13 @@ def measure(directory: Path, tasks_per_s: float) -> Failover:
         submitting.start()
         time.sleep(WARM_UP_S)
         leader = next(view.name for view in client.nodes() if view.is_leader)
-        before = len(submitted_at)
+        acknowledged = len(submitted_at)
         killed_at = time.monotonic()
         running.cluster.kill(leader)
         submitting.join()
         client.wait(list(submitted_at), timeout_s=FINISH_WITHIN_S)
     return evaluate_failover(
-        batch_times, submitted_at, read_effects(file), killed_at=killed_at, tasks_per_s=before / WARM_UP_S
+        batch_times, submitted_at, read_effects(file), killed_at=killed_at, tasks_per_s=acknowledged / WARM_UP_S
     )
 
 

@@ -37,19 +37,22 @@ def read_flood(
     records: Iterable[EventRecord], *, shorts: Sequence[int], longs: int, began_ns: int, ended_ns: int
 ) -> Flood:
     """Build a run from the short tasks' submit times and the number of long tasks. Only first starts count."""
+    # The time of each first event, by (event, task). A short task is identified by its submit time in ns, and a long
+    # one by its sequence number.
     first: dict[tuple[Event, int], int] = {}
     for record in records:
         if record.at_ns <= ended_ns:
             first.setdefault((record.event, record.number), record.at_ns)
 
     def since_ns(at_ns: int) -> float:
+        """Convert a monotonic time in ns to seconds since the start of the run."""
         return (at_ns - began_ns) / 1e9
 
     ends = {number: since_ns(at_ns) for (event, number), at_ns in first.items() if event is Event.LONG_ENDED}
     return Flood(
         shorts=[
-            (since_ns(number), (first.get((Event.SHORT_STARTED, number), ended_ns) - number) / 1e9)
-            for number in sorted(shorts)
+            (since_ns(submitted_ns), (first.get((Event.SHORT_STARTED, submitted_ns), ended_ns) - submitted_ns) / 1e9)
+            for submitted_ns in sorted(shorts)
         ],
         longs=sorted(
             (since_ns(at_ns), ends.get(number))
@@ -57,7 +60,7 @@ def read_flood(
             if event is Event.LONG_STARTED
         ),
         longs_submitted=longs,
-        not_started=sum((Event.SHORT_STARTED, number) not in first for number in shorts),
+        not_started=sum((Event.SHORT_STARTED, submitted_ns) not in first for submitted_ns in shorts),
         ended=since_ns(ended_ns),
     )
 
@@ -80,7 +83,10 @@ def long_work(flood: Flood, until: float, *, typical_s: float) -> float:
 
 
 def throughput_kept(flood: Flood, alone: Flood, *, typical_s: float) -> float:
-    """Return the long tasks' throughput with short tasks, relative to that without, while both runs had work left."""
+    """Return the long tasks' throughput in `flood` divided by that in `alone`, a run without short tasks.
+
+    Only the period in which both runs had long tasks left is compared.
+    """
     ends = [flood.ended, alone.ended, flood.long_done_at, alone.long_done_at]
     until = min(end for end in ends if end is not None)
     return long_work(flood, until, typical_s=typical_s) / long_work(alone, until, typical_s=typical_s)

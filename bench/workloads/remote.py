@@ -1,4 +1,8 @@
-"""Runs no-op tasks in a remote worker or an HTTP service, each a separate process on this machine."""
+"""Runs no-op tasks in a remote worker or an HTTP service, each a separate process on this machine.
+
+The tasks come from a standalone executor: the part of a node that schedules tasks, used here without Kafka or Raft. A
+remote worker connects to it over gRPC. Run as a program, this module is the HTTP service, and prints its port.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from bench.workloads.alone import StandaloneExecutor, standalone_executor
 from quorate.executor import Lane, of_services
 
 READY_S = 30.0
-SLOTS = 8
+SLOTS = 8  # tasks that the remote worker runs concurrently
 ANSWER = b"HTTP/1.1 204 No Content\r\n\r\n"
 END_OF_HEAD = b"\r\n\r\n"
 
@@ -22,7 +26,8 @@ END_OF_HEAD = b"\r\n\r\n"
 def grpc_worker(workers: int) -> Iterator[StandaloneExecutor]:
     """Yield an executor that is served by one `quorate worker` process."""
     standalone = StandaloneExecutor(Lane.CPU_SHORT, workers=workers)
-    node = f"127.0.0.1:{standalone.executor.listen('127.0.0.1:0')}"
+    port = standalone.executor.listen("127.0.0.1:0")
+    node = f"127.0.0.1:{port}"
     command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--slots", str(SLOTS)]
     worker = subprocess.Popen([*command, "--handlers", "bench.handlers.noop_handlers"], stdout=subprocess.DEVNULL)
     try:

@@ -3,6 +3,10 @@
 A node claims only tasks that it can start, so the tasks are coroutines that never end. Two of the three nodes are
 drained while the third starts them all. Then the two are resumed and the third is killed. Each of its tasks is checked,
 which takes 1 ms and finds no effect, and is run again. This time it ends immediately.
+
+A *claim* is a node's exclusive right to run an exactly-once task. A *check* is the handler's function that reports
+whether the task's effect has already happened. A *drained* node is paused and runs no tasks. The tasks never end on the
+first node because they start before the file `gate` exists.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ from quorate.cluster.values.views import DrainState, NodeView
 
 HANDLERS = ("bench.handlers.guarantee_handlers",)
 CLAIMS = 1_000
-LOOP_TASKS = 1_024  # the highest limit that a node accepts
+LOOP_TASKS = 1_024  # concurrent coroutine tasks; the highest limit that a node accepts
 POLL_INTERVAL_S = 0.05
 HELD_WITHIN_S = 60.0
 DONE_WITHIN_S = 120.0
@@ -28,7 +32,11 @@ HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Takeover:
-    """The result of a takeover, in seconds since the kill: `starts_s` to the first check, `done_s` to the last mark."""
+    """The result of a takeover.
+
+    `starts_s` is the time from the kill to the first check, and `done_s` until all tasks were recorded as executed.
+    `checked` is the number of tasks that were checked.
+    """
 
     claims: int  # held by the killed node
     starts_s: float
@@ -83,7 +91,7 @@ def await_nodes(client: Client, condition: Callable[[NodeView], bool], state: st
 
 
 def await_executed(client: Client, wanted: int) -> float:
-    """Return the monotonic time at which a node first reported `wanted` executed keys."""
+    """Return the monotonic time at which a node first reported `wanted` executed tasks."""
     deadline = time.monotonic() + DONE_WITHIN_S
     while time.monotonic() < deadline:
         executed = max((view.executed for view in client.nodes()), default=0)

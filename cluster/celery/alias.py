@@ -39,6 +39,8 @@ def is_installed() -> bool:
 
 
 class _Loader:
+    """An import loader that replaces the module being imported with the alias."""
+
     def create_module(self, spec: ModuleSpec) -> None:
         return None
 
@@ -54,6 +56,7 @@ def find_spec() -> ModuleSpec:
 
 def warn_of_foreign_tasks() -> None:
     """Warn if the real `celery.shared_task` has been used, because Celery would send those tasks to its own broker."""
+    # The real `shared_task` registers one finalizer per task in this private set of Celery.
     for finalizer in tuple(getattr(sys.modules.get("celery._state"), "_on_app_finalizers", ())):
         if getattr(finalizer, "__qualname__", "").startswith("shared_task."):
             warn_once(

@@ -6,7 +6,8 @@
     def add(a, b):
         return a + b
 
-A node runs the tasks of the modules that it loads: `quorate node --handlers shop.tasks`.
+A node runs the tasks of the modules that it loads: `quorate node --handlers shop.tasks`. To that end, each
+Celery task is declared as a *handler*, which is Quorate's term for a function that runs tasks.
 """
 
 from __future__ import annotations
@@ -101,9 +102,13 @@ class Celery:
         self.tasks: dict[str, BaseTask] = {}
         self.on_after_configure, self.on_after_finalize = ApplicationSignal(), ApplicationSignal()
         self.control, self.loader = Control(self), Loader(self.load_tasks)
+        # Set once loading has finished, if the schedules are kept in django-celery-beat.
         self._database: django_beat.DatabaseSchedules | None = None
+        # By task name, a function that creates the task again after `app.Task` was replaced.
         self._rebuilds: dict[str, Callable[[], None]] = {}
+        # The arguments of `autodiscover_tasks` calls whose modules have not been imported yet.
         self._related: list[tuple[discovery.Packages, str | None]] = []
+        # The entries from `add_periodic_task`, by name.
         self._periodic: dict[str, Entry] = {}
         self._conf = Settings(self._on_settings_changed, warn_once)
         self._conf.set_namespace(namespace)
@@ -154,13 +159,19 @@ class Celery:
             self.conf.load()
 
     def task(self, *function: Callable[..., Any], **options: Any) -> Any:
-        """Decorate a function to make it a task. Use it as `@app.task`, or with Celery's options as `@app.task(bind=True)`."""
+        """Decorate a function to make it a task.
+
+        Use it as `@app.task`, or with Celery's options as `@app.task(bind=True)`.
+        """
         if function:
             return self.add_task(function[0], options)
         return partial(self.add_task, options=options)
 
     def add_task(self, function: Callable[..., Any], options: Mapping[str, Any]) -> BaseTask:
-        """Make `function` a task with these options and return it. Raises `Refused` if another function has the same task name."""
+        """Make `function` a task with these options and return it.
+
+        Raises `Refused` if another function has the same task name.
+        """
         task_options = dict(options)
         name = task_options.pop("name", None) or task_name(function, self.main)
         base = task_options.pop("base", None)
@@ -170,6 +181,7 @@ class Celery:
                 f"two tasks are named {name!r}: {qualified_name(existing)} and {qualified_name(function)}; rename one with name="
             )
         task_type = task_class(base or self.Task, self, name, function, task_options)
+        # `initialize` calls `__init__`. It is a separate step so that `rebuild` can repeat it on the same object.
         task: BaseTask = object.__new__(task_type)
         initialize(task, task_type, function)
 
@@ -195,6 +207,7 @@ class Celery:
         return task
 
     def _declare(self, task: BaseTask) -> None:
+        """Declare the task's handler, or update it. The handler looks the task up by name on every run."""
         declare(task, partial(self.tasks.__getitem__, task.name))
 
     def _on_settings_changed(self, names: set[str]) -> None:
@@ -277,36 +290,38 @@ class Celery:
         """
         prefix = prefix_of(self.main)
         self._load_everything()
+        # The receivers of these signals call `add_periodic_task`, which fills `_periodic` again.
         self._periodic.clear()
         self.on_after_configure.send(self)
         self.on_after_finalize.send(self)
-        entries = {
-            name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()
-        } | self._periodic
+        configured = {name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()}
+        entries = configured | self._periodic
         desired = [self._schedule(entry, prefix) for entry in entries.values()]
         schedules = self.client.schedules
         existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
         if (database := self._database) is not None:
             database.store(entries.values(), str(self.timezone))
-            desired, existing = (
-                [database.sync_schedule],
-                [name for name in existing if not name.startswith(database.prefix)],
-            )
+            # Only the task that copies the rows is scheduled here. That task manages the schedules of the rows.
+            desired = [database.sync_schedule]
+            existing = [name for name in existing if not name.startswith(database.prefix)]
         elif django_beat.is_configured(self) and any(name.startswith(prefix + django_beat.ROWS) for name in existing):
             raise Refused(f"the schedules from the database would be removed, because {django_beat.NEEDS_ALIAS}")
         removed = sorted(set(existing) - {schedule.name for schedule in desired})
+        # `add_made` stores the schedule, and returns whether it was new or different.
         changed = [schedule.name for schedule in desired if schedules.add_made(schedule, replace=True)]
         for name in removed:
             schedules.remove(name)
         return ScheduleChanges(changed, removed)
 
     def _schedule(self, entry: Entry, prefix: str) -> Schedule:
+        """Translate an entry into a Quorate schedule, with a warning for each part that has no effect."""
         task = self.tasks.get(entry.task)
         for warning in unused_options(entry.task, entry.options):
             warn_once(warning)
         for option in ("countdown", "eta", "headers", "ignore_result"):
             if entry.options.get(option) is not None:
                 warn_once(f"schedule {entry.name!r}: the option {option} is ignored")
+        # A task is not batchable if the application has overridden its `apply_async`.
         if task is not None and not is_batchable(task):
             warn_once(f"schedule {entry.name!r}: the cluster submits scheduled tasks without calling your apply_async")
         is_json = uses_json(self, entry.options.get("serializer") or (task and task.serializer))

@@ -16,6 +16,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 
 Method = TypeVar("Method")
+# The `apply_async` methods that only submit. See `batchable`.
 _batchable: list[object] = [NamedTask.apply_async]
 
 
@@ -59,6 +60,7 @@ class Signature:
         *,
         immutable: bool = False,
     ) -> None:
+        # As in Celery, `type` is the task object and `task` is its name.
         self.type, self.args, self.kwargs = task, tuple(args), dict(kwargs or {})
         self.options, self.immutable = dict(options or {}), immutable
 
@@ -76,11 +78,12 @@ class Signature:
 
     def clone(self, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None, **options: Any) -> Signature:
         """Return a copy with additional arguments and options."""
-        more = ((), {}) if self.immutable else (tuple(args), dict(kwargs or {}))
+        more_args = () if self.immutable else tuple(args)
+        more_kwargs: dict[str, Any] = {} if self.immutable else dict(kwargs or {})
         return Signature(
             self.type,
-            (*more[0], *self.args),
-            {**self.kwargs, **more[1]},
+            (*more_args, *self.args),
+            {**self.kwargs, **more_kwargs},
             {**self.options, **options},
             immutable=self.immutable,
         )
@@ -117,11 +120,9 @@ class Signature:
         raise Refused(f"{self}.link() is not supported; {CHAIN_ADVICE}")
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Signature) and (self.task, self.args, self.kwargs) == (
-            other.task,
-            other.args,
-            other.kwargs,
-        )
+        if not isinstance(other, Signature):
+            return False
+        return (self.task, self.args, self.kwargs) == (other.task, other.args, other.kwargs)
 
     def __hash__(self) -> int:
         return hash(self.task)
@@ -183,6 +184,7 @@ class group:
     """
 
     def __init__(self, *calls: Signature | Iterable[Signature]) -> None:
+        # Accept both `group(a, b)` and `group([a, b])`.
         signatures: Any = calls[0] if len(calls) == 1 and not isinstance(calls[0], Signature) else calls
         self.tasks: list[Signature] = list(signatures)
         if wrong := [call for call in self.tasks if not isinstance(call, Signature)]:
@@ -194,6 +196,8 @@ class group:
         """Submit all calls, with additional arguments and options for each, and return a `GroupResult`."""
         calls = [call.clone(args, kwargs, **options) for call in self.tasks]
         apps = {call.type.app for call in calls}
+        # One request is possible only for tasks of one application that are not eager and have the standard
+        # `apply_async`.
         if len(apps) != 1 or any(call.type.is_eager or not is_batchable(call.type) for call in calls):
             return GroupResult(call.apply_async() for call in calls)
         return GroupResult(submit_all(apps.pop(), [call.new_task() for call in calls]))
@@ -223,6 +227,7 @@ class Workflow:
     def _refuse(self, *args: object, **options: object) -> NoReturn:
         raise Refused(self._message)
 
+    # The methods that build a workflow do nothing, and those that start it raise.
     __or__ = clone = link = link_error = on_error = set = _extended
     __call__ = apply = apply_async = delay = freeze = _refuse
 

@@ -1,6 +1,8 @@
 """Connects an application to its cluster.
 
 The client is imported and created on first use, because most workers submit nothing and gRPC costs each one 20 MB.
+
+Celery's broker setting holds the API addresses of Quorate nodes here, not the address of Kafka.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ class Connection:
         addresses = addresses_of(override if override.startswith(f"{SCHEME}://") else self._broker())
         with self._lock:
             if self._client is None or addresses != self._addresses:
-                warn_of_foreign_tasks()
+                warn_of_foreign_tasks()  # those declared with the real Celery, which Quorate does not run
                 self._client, self._addresses = Client(addresses), addresses
             return self._client
 

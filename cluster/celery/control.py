@@ -1,4 +1,8 @@
-"""Implements `app.control` and `app.control.inspect()`. Each node appears as a worker named `celery@NODE`."""
+"""Implements `app.control` and `app.control.inspect()`. Each node appears as a worker named `celery@NODE`.
+
+A node is one Quorate server process with its worker processes. A handler is a registered task function. Handlers whose
+names start with "celery." are internal, and are not listed.
+"""
 
 from __future__ import annotations
 
@@ -108,9 +112,11 @@ class Inspect:
         raise AttributeError(f"inspect().{name} is not supported; use the `quorate` command or app.client")
 
     def _per_node(self, reply: Callable[[NodeView], Any]) -> Replies:
+        """Return `reply(node)` by worker name for each selected node."""
         return self._filtered({_worker(node.name): reply(node) for node in self._app.connection.client.nodes()})
 
     def _tasks_per_node(self, states: Sequence[str], entry: Callable[[UnfinishedView, dict[str, Any]], Any]) -> Replies:
+        """List the tasks in these Quorate states by worker name. `entry(task, request)` formats each task."""
         replies: dict[str, list[Any]] = {_worker(node.name): [] for node in self._app.connection.client.nodes()}
         if not replies:
             return None
@@ -126,6 +132,7 @@ class Inspect:
             yield from (task for task in page.tasks if not task.handler.startswith("celery."))
 
     def _request(self, task: UnfinishedView, worker: str) -> dict[str, Any]:
+        """Describe a task in the format of Celery's inspect replies."""
         try:
             call, metadata = load_call(*decode_arguments(task.arguments or b"")), CallMetadata.decode(task.metadata)
         except PayloadError:  # the arguments are unavailable, or another library submitted the task
@@ -145,6 +152,7 @@ class Inspect:
         }
 
     def _filtered(self, replies: dict[str, Any]) -> Replies:
+        """Keep the replies of the workers that `destination` and `pattern` select. Return None if none is left."""
         names = [name for name in replies if not self._destination or name in self._destination]
         return {name: replies[name] for name in names if fnmatchcase(name, self._pattern)} or None
 

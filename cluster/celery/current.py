@@ -11,6 +11,8 @@ from quorate.cluster.celery.connection import Connection
 
 
 class Shared(Protocol):
+    """A task that was declared with `@shared_task`."""
+
     def join(self, app: Any) -> None:
         """Register this task with `app`, which replaces its previous application."""
 
@@ -32,6 +34,7 @@ def find_task(name: str) -> Any:
 
 
 def make_current(app: Any) -> None:
+    """Make `app` the current application, and register all shared tasks with it."""
     global _app
     _app = app
     for task in _shared:
@@ -39,6 +42,7 @@ def make_current(app: Any) -> None:
 
 
 def share(task: Shared) -> None:
+    """Have `task` join every application that becomes current from now on."""
     _shared.append(task)
 
 

@@ -1,7 +1,7 @@
 """The exceptions that Celery applications raise and catch, under Celery's names.
 
-Most are aliases of Quorate's own exceptions. Inside a task, `SoftTimeLimitExceeded` is a `BaseException`, so `except
-Exception` does not catch it.
+Most are aliases of Quorate's own exceptions. Inside a task, `SoftTimeLimitExceeded` is a `BaseException`, so
+`except Exception` does not catch it.
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ class TaskPredicate(CeleryError):
 
 
 class Ignore(TaskPredicate):
-    """Raise it to end a task without a result. The task keeps the state of its last `update_state` call, or PENDING."""
+    """Raise it to end a task without a result.
+
+    The task keeps the state of its last `update_state` call, or PENDING.
+    """
 
 
 class Reject(TaskPredicate):
@@ -78,7 +81,10 @@ class MaxRetriesExceededError(TaskError):
 
 
 class Retry(RetryLater, TaskPredicate):
-    """Raised by `self.retry()`. The task runs again after `when` seconds; `exc` is the exception that caused the retry."""
+    """Raised by `self.retry()`.
+
+    The task runs again after `when` seconds; `exc` is the exception that caused the retry.
+    """
 
     call: StoredCall | None = None  # the arguments of the retry; None keeps the current ones
 

@@ -1,4 +1,8 @@
-"""Defines `AsyncResult`, which follows a submitted task, and `EagerResult` for a task that ran in this process."""
+"""Defines `AsyncResult`, which follows a submitted task, and `EagerResult` for a task that ran in this process.
+
+The cluster identifies a task by an integer *key*, which the task ID contains. Quorate calls a task *dead* when it has
+failed permanently, and raises `TaskDead` for its result.
+"""
 
 from __future__ import annotations
 
@@ -91,22 +95,28 @@ class AsyncResult:
         if status is None:
             return states.PENDING
         if status.state is TaskState.DONE:
+            # The stored result can have another state than SUCCESS, for example after `Ignore`.
             return self._finished().state
         if status.state is TaskState.DEAD and is_expired_retry(status.error, status.error_classes):
             return states.REVOKED
-        return _custom_state(status)[0] or states.BY_TASK_STATE[status.state]
+        custom_state, _ = _custom_state(status)
+        return custom_state or states.BY_TASK_STATE[status.state]
 
     status = state
 
     @property
     def result(self) -> Any:
-        """The return value, the exception, or the `meta` of the last `update_state` call. None if the result has expired."""
+        """The return value, the exception, or the `meta` of the last `update_state` call.
+
+        It is None if the result has expired.
+        """
         status = self._status()
         if status is None:
             return None
         if states.BY_TASK_STATE[status.state] in states.READY_STATES:
             return self._finished().value
-        return _custom_state(status)[1]
+        _, meta = _custom_state(status)
+        return meta
 
     info = result
 
@@ -136,9 +146,11 @@ class AsyncResult:
         """
         if known_key(self.id) is None:
             return
+        # The task's state and name before the cancellation are needed only for the signal.
         before = self._client.explain(key_of(self.id)) if signals.task_revoked.receivers else None
         cancellation = self.handle.cancel(kill=terminate)
         # No worker ever sees a task that is revoked before it starts, so this process sends the signal.
+        # `cancellation` is truthy if it succeeded, and its `node` is set if the task had started after all.
         if before and before.state in QUEUED and cancellation and not (terminate and cancellation.node):
             request = Request(task=before.handler, id=self.id)
             task = find_task(before.handler)
@@ -161,9 +173,11 @@ class AsyncResult:
         return f"<{type(self).__name__}: {self.id}>"
 
     def _status(self) -> TaskStatus | None:
+        """Return the cluster's status of the task, or None if the ID is not a Quorate task ID."""
         return None if known_key(self.id) is None else self.handle.status()
 
     def _finished(self) -> StoredResult:
+        """Return the outcome of a finished task. An expired result counts as SUCCESS with the value None."""
         with suppress(ResultGone):
             return self._wait(READ_TIMEOUT_S)
         return StoredResult(states.SUCCESS, None)
@@ -175,6 +189,7 @@ class AsyncResult:
         except TaskDead as dead:
             return self._failure(dead)
         except ResultGone as gone:
+            # `ValueLost` means that the return value could not be stored, rather than that it has expired.
             if not isinstance(gone.__cause__, ValueLost):
                 raise
             return StoredResult(states.FAILURE, EncodeError(str(gone)))
@@ -183,8 +198,10 @@ class AsyncResult:
         return result
 
     def _failure(self, dead: TaskDead) -> StoredResult:
+        """Convert `dead` to REVOKED, or to FAILURE with the task's own exception if that can be rebuilt."""
         if isinstance(dead, TaskRevokedError):
             return StoredResult(states.REVOKED, dead)
+        # Without exception classes, the task raised nothing. It may have expired while waiting for a retry.
         if not dead.classes and self.state == states.REVOKED:
             return StoredResult(states.REVOKED, TaskRevokedError(str(dead)))
         error = raised_by(dead)

@@ -49,7 +49,7 @@ HANDLER_SETTINGS = frozenset(  # settings that affect how tasks are declared
         "worker_max_tasks_per_child",
     }
 )
-DJANGO_ZONE = "time_zone"
+DJANGO_ZONE = "time_zone"  # holds Django's TIME_ZONE, which applies if `timezone` is not set
 OLD_NAMES = {
     "BROKER_URL": "broker_url",
     "CELERY_ACKS_LATE": "task_acks_late",
@@ -103,6 +103,8 @@ class Settings:
     """
 
     def __init__(self, changed: Callable[[set[str]], None], warn: Callable[[str], None]) -> None:
+        # `__setattr__` stores settings, so the object's own state goes through `vars`. `_values` has the settings that
+        # were set directly, `_loaded` those from the source, and `_source` is a source that has not been read yet.
         loading = ContextVar("quorate_celery_settings", default=False)
         vars(self).update(_values={}, _loaded={}, _defaults=deepcopy(DEFAULTS), _source=None, _prefix="")
         vars(self).update(_changed=changed, _warn=warn, _loading=loading)
@@ -131,6 +133,7 @@ class Settings:
             before, found = self._loaded, self._selected(source())
             vars(self)["_loaded"] = found
             self._notify(before.keys() | found.keys())
+            # Mark the source as read, unless it was replaced meanwhile.
             if self._source is source:
                 vars(self)["_source"] = None
         finally:
@@ -145,10 +148,12 @@ class Settings:
         return found | {short: source[name] for name in names if (short := self._without_prefix(name))}
 
     def _without_prefix(self, name: str) -> str:
+        """Return `name` in lowercase without the namespace prefix, or "" if it does not have the prefix."""
         has_prefix = self._prefix and name.upper().startswith(self._prefix)
         return name[len(self._prefix) :].lower() if has_prefix else ""
 
     def _name(self, name: str) -> str:
+        """Return the current lowercase name for any spelling of a setting."""
         return OLD_NAMES.get(name) or self._without_prefix(name) or name.lower()
 
     def known(self, name: str) -> Any:
@@ -167,6 +172,7 @@ class Settings:
         self._notify(set(values))
 
     def _notify(self, names: set[str]) -> None:
+        """Warn about the ignored settings among `names`, and report all of them as changed."""
         for name in sorted(names & IGNORED.keys()):
             if (value := self.known(name)) and not str(value).startswith("quorate://"):
                 self._warn(f"the setting {name} is ignored: {IGNORED[name]}")
@@ -182,6 +188,7 @@ class Settings:
         return default
 
     def __getattr__(self, name: str) -> Any:
+        # Here and below, `self` is the sentinel for a missing setting.
         if name.startswith("__") or (value := self.get(name, self)) is self:
             raise AttributeError(f"the application has no setting {name!r}")
         return value

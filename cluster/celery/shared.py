@@ -45,13 +45,15 @@ class SharedTask:
     """A proxy for a task of the current application. It forwards assignments too, because tests patch tasks."""
 
     def __init__(self, function: Callable[..., Any], options: Mapping[str, Any]) -> None:
+        # Through `vars`, because `__setattr__` forwards to the task.
         vars(self).update(_function=function, _options=options)
         self.join(_app())
         share(self)
 
     def join(self, app: Celery) -> None:
+        """Create the task in `app`, and forward to that task from now on."""
         vars(self)["_task"] = app.add_task(self._function, self._options)
-        note_function(self, self._task.name, None)
+        note_function(self, self._task.name, None)  # lets `Client.submit` accept this proxy
 
     def _get_current_object(self) -> Any:
         return self._task
@@ -60,7 +62,7 @@ class SharedTask:
         return self._task(*args, **kwargs)
 
     def __getattr__(self, name: str) -> Any:
-        if name == "_task":
+        if name == "_task":  # not set yet; looking it up below would recurse forever
             raise AttributeError(name)
         return getattr(self._task, name)
 
@@ -96,7 +98,7 @@ def signature(name: str, args: Any = (), kwargs: Any = None, **options: Any) -> 
 
 
 def uuid() -> str:
-    """Reserve a task ID for `apply_async(..., task_id=id)`. It contains a key that the cluster assigns."""
+    """Reserve a task ID for `apply_async(..., task_id=id)`. It contains a number that the cluster assigns."""
     app = _app()
     if app.conf.task_always_eager:
         return str(random_ids.uuid4())

@@ -1,4 +1,8 @@
-"""Defines `Task`, the object that `@app.task` returns."""
+"""Defines `Task`, the object that `@app.task` returns.
+
+The cluster runs each task through a *handler*, Quorate's term for a registered task function. A task's *guarantee* is
+at-least-once or at-most-once. `request.context` is Quorate's description of a run, and is set only in a worker.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +73,9 @@ class Task:
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the task as a plain function in this process, and return its value."""
         request = self.request
-        if request.id is not None and not request.has_entered_run:  # reached from the `__call__` of a subclass
+        # A run that goes through the `__call__` of a subclass arrives here, and keeps its request. Any other call is a
+        # plain function call and gets a new one.
+        if request.id is not None and not request.has_entered_run:
             request.has_entered_run = True
             return self.run(*args, **kwargs)
         with running(Request(task=self.name, owner=self, args=args, kwargs=kwargs)):
@@ -99,7 +105,10 @@ class Task:
         return bool(self.app.conf.task_always_eager)
 
     def ignores_result(self, override: bool | None = None) -> bool:
-        """Return whether the result is discarded. The `override` of a call wins over the task's option and the setting."""
+        """Return whether the result is discarded.
+
+        The `override` of a call wins over the task's option and the setting.
+        """
         choices = (override, self.ignore_result, self.app.conf.task_ignore_result)
         return bool(next((choice for choice in choices if choice is not None), False))
 
@@ -139,6 +148,7 @@ class Task:
         task = self.new_task(args or (), kwargs or {}, options)
         if not self.is_eager:
             return submit(self.app, task)
+        # An eager task gets its arguments after serialization, as it would in a worker.
         call = load_call(*decode_arguments(task.arguments))
         return self.apply(call.args, call.kwargs, task_id=task_id, retries=call.retries, headers=options.get("headers"))
 
@@ -186,13 +196,14 @@ class Task:
         should_raise = self.app.conf.task_eager_propagates if throw is None else throw
         id, parent = task_id or str(uuid.uuid4()), parent_request()
         lineage: dict[str, Any] = {"root_id": parent.root_id if parent else id, "parent_id": parent and parent.id}
+        # The handler supplies the time limit, which `call_here` enforces in this process.
         call = HandlerCall(registered()[self.name], self.name)
         run = task_run.run_awaited if call.is_async else task_run.run
         while True:
             request = Request(task=self.name, owner=self, id=id, retries=retries, is_eager=True, **lineage)
             request.args, request.kwargs, request.headers = args or (), dict(kwargs or {}), headers or {}
             try:
-                value = call_here(call, partial(run, self, request), call.timeout_s, (), {})
+                value = call_here(call, partial(run, self, request), call.timeout_s, args=(), kwargs={})
             except (Ignore, Reject) as end:
                 return results.EagerResult(id, end, states.IGNORED if isinstance(end, Ignore) else states.REJECTED)
             except (Exception, TimeLimitExceeded) as error:
@@ -223,8 +234,8 @@ class Task:
             args: Positional arguments for the retry. Defaults to `self.request.args`, including changes made in place.
             kwargs: Keyword arguments for the retry. Defaults to `self.request.kwargs`.
             exc: The exception to raise if no retries are left.
-            throw: If false, return the `Retry` exception instead of raising it. If the run then continues and `args` or `kwargs` were
-                given, the retry becomes a separate task.
+            throw: If false, return the `Retry` exception instead of raising it. If the run then continues and `args`
+                or `kwargs` were given, the retry becomes a separate task.
             eta: The time of the retry.
             countdown: Seconds until the retry. Defaults to `default_retry_delay`.
             max_retries: Overrides the task's `max_retries`.
@@ -247,13 +258,16 @@ class Task:
         self._warn_of_retry_options(unused)
         retry = Retry(exc=exc, when=wait_s(RetryDelay(countdown, eta), self.default_retry_delay, datetime.now(UTC)))
         retry.call = StoredCall(*retry_arguments(self._signature(), (request.args, request.kwargs), args, kwargs))
+        # In a worker, serialize the arguments for the next attempt. Record the call too, so that the retry takes place
+        # even if the task catches the exception.
         if request.context is not None:
-            is_new = args is not None or kwargs is not None
+            has_new_arguments = args is not None or kwargs is not None
             self._check_arguments(retry.call.args, retry.call.kwargs)
+            # A worker computes `request.retries` as the number of earlier attempts plus this stored correction.
             counted = retry.call._replace(retries=request.retries + 1 - request.context.attempt)
-            stored = dump_call(counted, is_json=is_new and uses_json(self.app, self.serializer))
+            stored = dump_call(counted, is_json=has_new_arguments and uses_json(self.app, self.serializer))
             retry.next_arguments = call_task(self.name, *stored).arguments
-            request.retry_calls.append(RetryCall(retry, is_additional=is_new and not throw))
+            request.retry_calls.append(RetryCall(retry, is_additional=has_new_arguments and not throw))
         if throw:
             raise retry
         return retry
@@ -275,7 +289,8 @@ class Task:
     ) -> None:
         """Report a custom `state` and `meta`, which appear in `AsyncResult.state` and `.info`.
 
-        While the task runs, both together are limited to 200 characters of JSON. If it then raises `Ignore`, they are stored in full.
+        While the task runs, both together are limited to 200 characters of JSON. If it then raises `Ignore`, they are
+        stored in full.
 
         Raises:
             Refused: `task_id` is the ID of another task.
@@ -293,6 +308,7 @@ class Task:
                 "keep larger data in your own store"
             )
             note = json.dumps([state, None])
+        # The customary keys of `meta` also become Quorate's own progress report.
         numbers = meta if isinstance(meta, Mapping) else {}
         done, total = numbers.get("current", numbers.get("done")), numbers.get("total")
         request.context.progress(_number(done) or 0, _number(total), note)

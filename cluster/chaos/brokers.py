@@ -1,5 +1,7 @@
 """Runs the Kafka brokers of a chaos run and injects their faults.
 
+A chaos run injects faults into a temporary cluster under load, and then checks that its guarantees held.
+
 The first broker is also the controller, which elects partition leaders. With `--acks 1`, a submit succeeds once one
 broker has the record. A broker that dies while the others are paused therefore loses its unreplicated records.
 """
@@ -24,7 +26,7 @@ MULTI_BROKER_PROPERTIES = {
     # that the checkers do not know.
     "auto.leader.rebalance.enable": "false",
 }
-UNREPLICATED_S = 0.5  # shorter than the controller's timeout for a broker
+UNREPLICATED_S = 0.5  # how long a broker runs alone before it is killed; shorter than the controller's broker timeout
 
 
 class Brokers:
@@ -52,6 +54,7 @@ class Brokers:
         return ",".join(broker.bootstrap for broker in self._all)
 
     def addresses_of(self, listener: str) -> list[str]:
+        """Return each broker's address for this listener."""
         return [broker.address_of(listener) for broker in self._all]
 
     def start(self) -> None:

@@ -19,7 +19,10 @@ from quorate.cluster.values.schedule import Schedule
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """An enabled row, with time zones on all times. `entry.when` is a `crontab`, a `timedelta` or a `datetime`."""
+    """An enabled row, with time zones on all times. `entry.when` is a `crontab`, a `timedelta` or a `datetime`.
+
+    `entry` is the task to submit and its timing. `changed` is when the row was last edited.
+    """
 
     entry: Entry
     zone: str
@@ -32,18 +35,22 @@ class Row:
 def schedule_for(row: Row, prefix: str) -> Schedule:
     """Return the row's schedule, in the normal form in which the cluster stores it. Raises `Refused`."""
     entry, start = row.entry, row.start_time
+    # A clocked row fires once at its time, but not before `start_time`.
     if isinstance(entry.when, datetime):
         once = replace(entry, when=1)  # any interval, since only the other fields are kept
         return _once_at(schedule_of(once, prefix, row.zone), _ms(max(entry.when, start or entry.when)))
     recurring = checked(schedule_of(entry, prefix, row.zone))
     if start is not None and (row.last_run_at is None or row.last_run_at < start):
-        return _once_at(recurring, _ms(start) if recurring.every_ms else _first_after(recurring, _ms(start) - 1))
+        # The first firing: an interval fires at `start_time`, and a crontab at its first match from then on.
+        first_ms = _ms(start) if recurring.every_ms else _first_after(recurring, _ms(start) - 1)
+        return _once_at(recurring, first_ms)
     if row.is_one_off:
         return _once_at(recurring, _first_after(recurring, _ms(row.changed)))
     return recurring
 
 
 def _first_after(schedule: Schedule, time_ms: int) -> int:
+    """Return the first fire time later than `time_ms`. An interval counts from `time_ms`."""
     times = FireTimes(cron=schedule.cron, every_ms=schedule.every_ms, zone=schedule.zone, added_ms=time_ms)
     if (first := next(times.after(time_ms), None)) is None:
         raise Refused(f"schedule {schedule.name!r} never fires")
@@ -51,6 +58,7 @@ def _first_after(schedule: Schedule, time_ms: int) -> int:
 
 
 def _once_at(schedule: Schedule, time_ms: int) -> Schedule:
+    """Return a copy of `schedule` that fires only at `time_ms`."""
     return checked(replace(schedule, cron="", every_ms=0, at_ms=time_ms))
 
 

@@ -55,7 +55,8 @@ class DatabaseSchedules:
     """The schedules that the application `name` keeps in the database. Creating it declares the task that syncs them."""
 
     def __init__(self, app: Application, name: str) -> None:
-        self._app, self._reported = app, set[tuple[object, str]]()
+        self._app = app
+        self._reported = set[tuple[object, str]]()  # (primary key, message) of the errors that were already logged
         self.prefix = prefix_of(name) + ROWS
         self.sync_schedule = Schedule(
             name=f"{prefix_of(name)}django-celery-beat",
@@ -65,6 +66,7 @@ class DatabaseSchedules:
             overlap="skip",
             priority="high",
         )
+        # Register `sync` as the function that workers run for `sync_schedule`.
         handler(name=self.sync_schedule.handler, guarantee="at-least-once", timeout_s=SYNC_TIMEOUT_S, retry=None)(
             lambda: self.sync()
         )
@@ -93,7 +95,9 @@ class DatabaseSchedules:
             _log.error("The schedules of django-celery-beat were not synchronized: %s", error)
 
     def _sync(self) -> None:
+        """Add or update the schedule of each enabled row, and remove the schedules of all other rows."""
         schedules = self._app.connection.client.schedules
+        # Starts with all schedules of rows. Those that are still wanted are taken out, and the rest is removed.
         stale = {one.name: one for one in schedules.list(coming=0) if one.name.startswith(self.prefix)}
         rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=BUILT_IN)
         for row in rows.select_related("interval", "crontab", "clocked"):
@@ -113,11 +117,13 @@ class DatabaseSchedules:
         desired = schedule_for(self._read(row), self.prefix)
         changes: dict[str, Any] = {}
         if current is not None and _has_fired(current, desired, _aware(row.last_run_at)):
+            # The schedule has fired. Recording that can change the schedule, so it is computed again.
             row.last_run_at = _for_database(datetime.fromtimestamp(current.last_ms / 1000, UTC))
             row.total_run_count = max(row.total_run_count + 1, current.fired)
             changes = {"last_run_at": row.last_run_at, "total_run_count": row.total_run_count}
             desired = schedule_for(self._read(row), self.prefix)
         expires = _aware(row.expires)
+        # Disable a one-off row that has fired, or a row that has expired.
         if (row.one_off and row.total_run_count) or (expires is not None and expires <= datetime.now(UTC)):
             changes |= {"enabled": False, "last_run_at": None} | ({"total_run_count": 0} if row.one_off else {})
         # Not `save`, which would undo a concurrent edit and move `date_changed`.
@@ -126,18 +132,19 @@ class DatabaseSchedules:
         return None if "enabled" in changes else desired
 
     def _read(self, row: Any) -> Row:
+        """Convert a `PeriodicTask` model instance to a `Row`. Raises `Refused` if it is not supported."""
         loads = import_module("kombu.utils.json").loads
         args, kwargs = loads(row.args or "[]"), loads(row.kwargs or "{}")
         if not isinstance(args, list) or not isinstance(kwargs, dict):
             raise Refused("args must be a JSON array, and kwargs a JSON object")
         if loads(row.headers or "{}"):
             warn_once(f"schedule {row.name!r}: the option headers is ignored")
-        stored = dump_call(StoredCall(args, kwargs), is_json=True)
+        stored_args, stored_kwargs = dump_call(StoredCall(args, kwargs), is_json=True)
         options = {"priority": row.priority, "expires": row.expire_seconds}
         is_zoned = row.crontab is not None and getattr(_settings(), "DJANGO_CELERY_BEAT_TZ_AWARE", True)
         return Row(
             entry=Entry(
-                name=_name(row), task=row.task, when=_when(row), args=stored[0], kwargs=stored[1], options=options
+                name=_name(row), task=row.task, when=_when(row), args=stored_args, kwargs=stored_kwargs, options=options
             ),
             zone=str(row.crontab.timezone if is_zoned else self._app.timezone),
             changed=_aware(row.date_changed),
@@ -147,6 +154,7 @@ class DatabaseSchedules:
         )
 
     def _report(self, row: Any, error: Exception) -> None:
+        """Log why a row is not scheduled, once per row and message."""
         if (row.pk, str(error)) not in self._reported:
             self._reported.add((row.pk, str(error)))
             _log.error("The periodic task %r is not scheduled: %s", row.name, error)
@@ -158,6 +166,7 @@ def _name(row: Any) -> str:
 
 
 def _when(row: Any) -> object:
+    """Return the row's timing as a `timedelta`, a `crontab` or a `datetime`."""
     if row.interval is not None:
         return timedelta(**{row.interval.period: row.interval.every})
     if (cron := row.crontab) is not None:
@@ -168,7 +177,10 @@ def _when(row: Any) -> object:
 
 
 def _stored_when(schedule: object, zone: str) -> dict[str, Any]:
-    """Return the schedule field of a row for `schedule`. Equal schedule rows are shared, but need not be unique."""
+    """Return `{"crontab": ...}` or `{"interval": ...}` with the model instance that represents `schedule`.
+
+    An equal instance is reused. `get_or_create` is avoided because the table may contain duplicates.
+    """
     options, values = when(schedule, zone), dict[str, Any]()
     if "cron" in options:
         names = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
@@ -182,8 +194,13 @@ def _stored_when(schedule: object, zone: str) -> dict[str, Any]:
 
 
 def _has_fired(current: ScheduleView, desired: Schedule, recorded: datetime | None) -> bool:
-    """Return whether the row's schedule has a new firing. That of a row's earlier one-time schedule does not count."""
-    is_new = current.last_ms not in (0, recorded and round(recorded.timestamp() * 1000))
+    """Return whether the cluster's schedule has fired since `recorded`, the row's `last_run_at`.
+
+    If the row now asks for a one-time schedule, only a firing at that time counts.
+    """
+    recorded_ms = None if recorded is None else round(recorded.timestamp() * 1000)
+    # `last_ms` is 0 before the first firing, and `at_ms` is 0 for a recurring schedule.
+    is_new = current.last_ms not in (0, recorded_ms)
     return is_new and desired.at_ms in (0, current.last_ms)
 
 
@@ -192,10 +209,12 @@ def _is_same(desired: Schedule, current: ScheduleView | None) -> bool:
 
 
 def _aware(time: datetime | None) -> Any:
+    """Convert a time from the database to UTC. None stays None."""
     return time and import_module("django_celery_beat.utils").make_aware(time).astimezone(UTC)
 
 
 def _for_database(time: datetime) -> Any:
+    """Return `time` as Django stores it, which is naive unless USE_TZ is set."""
     return time if _settings().USE_TZ else import_module("django.utils.timezone").make_naive(time)
 
 

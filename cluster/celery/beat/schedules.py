@@ -53,10 +53,12 @@ class Field(NamedTuple):
         """Return `spec` in compact cron syntax."""
         found = sorted(self.numbers(spec))
         everything = range(self.first, self.last + 1)
+        # Values that are evenly spaced over the whole range become `*` or `*/step`.
         if len(found) > 1:
             step = found[1] - found[0]
             if found == list(everything[::step]):
                 return "*" if step == 1 else f"*/{step}"
+        # Otherwise, each run of consecutive values becomes a range.
         starts = [found[0], *(later for earlier, later in pairwise(found) if later != earlier + 1)]
         ends = [*(earlier for earlier, later in pairwise(found) if later != earlier + 1), found[-1]]
         return ",".join(f"{a}" if a == b else f"{a}-{b}" for a, b in zip(starts, ends, strict=True))
@@ -70,17 +72,17 @@ class Field(NamedTuple):
             chosen = everything
         else:
             begin, end = self._number(first, part), self._number(last if dash else first, part)
-            chosen = (
-                list(range(begin, end + 1))
-                if begin <= end
-                else [number for number in everything if number >= begin]
-                + [number for number in everything if number <= end]
-            )
+            if begin <= end:
+                chosen = list(range(begin, end + 1))
+            else:  # the range wraps around, as in `fri-mon`
+                chosen = [number for number in everything if number >= begin]
+                chosen += [number for number in everything if number <= end]
         if slash and not (step.isdecimal() and int(step)):
             raise self._invalid(part)
         return chosen[:: int(step)] if slash else chosen
 
     def _number(self, text: str, part: str) -> int:
+        """Convert a number or a name such as `mon`. `part` is the whole term, for the error message."""
         if text.isdecimal():
             return int(text)
         if text[:3].lower() in self.value_names:
@@ -135,12 +137,15 @@ class crontab(BaseSchedule):
         month_of_year: Spec = "*",
         **unused: object,
     ) -> None:
-        self._orig_minute, self._orig_hour, self._orig_day_of_week = minute, hour, day_of_week  # django-celery-beat
+        # django-celery-beat reads the `_orig_` attributes.
+        self._orig_minute, self._orig_hour, self._orig_day_of_week = minute, hour, day_of_week
         self._orig_day_of_month, self._orig_month_of_year = day_of_month, month_of_year
         self.minute, self.hour = MINUTE.numbers(minute), HOUR.numbers(hour)
         self.day_of_week, self.day_of_month = DAY_OF_WEEK.numbers(day_of_week), DAY_OF_MONTH.numbers(day_of_month)
         self.month_of_year = MONTH_OF_YEAR.numbers(month_of_year)
         weekdays, days = DAY_OF_WEEK.text(day_of_week), DAY_OF_MONTH.text(day_of_month)
+        # Make cron require both day fields (see the module docstring). `*/31` matches only day 1 and `*/7` only Sunday,
+        # so each can be used only if its field already includes that day.
         if not weekdays.startswith("*") and not days.startswith("*"):
             if 1 in self.day_of_month:
                 days = f"*/31,{days}"
@@ -180,7 +185,7 @@ class schedule(BaseSchedule):
 
 
 def when(spec: object, zone: str) -> ScheduleOptions:
-    """Translate the `schedule` of an entry. Raises `Refused`."""
+    """Translate the `schedule` of an entry into the timing options of a Quorate schedule. Raises `Refused`."""
     if isinstance(spec, crontab):
         return {"cron": spec.text, "zone": zone}
     if isinstance(spec, int | float | timedelta) and not isinstance(spec, bool):
@@ -243,4 +248,5 @@ def prefix_of(application: str | None) -> str:
     """Return the name prefix that identifies the schedules of this application. Raises `Refused`."""
     if not application:
         raise Refused('an application without a name cannot identify its own schedules; name it, as in Celery("shop")')
+    # Colons are escaped, so that one application's prefix is never the start of another's.
     return f"celery:{application.replace('%', '%25').replace(':', '%3A')}:"

@@ -24,5 +24,6 @@ def zone_of(setting: object, *, is_utc_default: bool) -> tzinfo:
 
 
 def _system_zone() -> str:
+    """Return the zone name in $TZ, or that of the zoneinfo file to which $TZ or /etc/localtime points."""
     name = os.environ.get("TZ", "").removeprefix(":") or "/etc/localtime"
     return str(Path(name).resolve()).rpartition("/zoneinfo/")[2] if name.startswith("/") else name

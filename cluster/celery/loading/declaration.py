@@ -1,6 +1,7 @@
 """Turns a function into a Celery task, and the task into a Quorate handler.
 
-The handler is declared again whenever a setting that affects it changes, because most applications load their settings
+A handler is the function that a Quorate worker calls for a task, registered with options such as its guarantee and time
+limit. It is declared again whenever a setting that affects it changes, because most applications load their settings
 late.
 """
 
@@ -25,7 +26,9 @@ MAIN = "__main__"
 def task_name(function: Callable[..., Any], main: str | None) -> str:
     """Return the name that Celery would choose, such as "shop.tasks.add". In a script, `main` replaces the module."""
     module = getattr(function, "__module__", None) or MAIN
-    return f"{main or MAIN if module == MAIN else module}.{getattr(function, '__name__', type(function).__name__)}"
+    if module == MAIN:
+        module = main or MAIN
+    return f"{module}.{getattr(function, '__name__', type(function).__name__)}"
 
 
 def task_class(
@@ -63,6 +66,7 @@ def initialize(task: Task, task_type: type[Task], function: Callable[..., Any]) 
 
 def declare(task: Task, find: Callable[[], Task]) -> None:
     """Declare the handler of `task`. `find` returns the task that the application has under this name at run time."""
+    # `conf.known` reads a setting without loading the configuration, which may not be importable yet.
     options = handler_options(task, task.app.conf.known)
     for warning in options.warnings:
         warn_once(warning)

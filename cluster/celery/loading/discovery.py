@@ -17,8 +17,10 @@ def import_related(packages: Packages, related: str | None) -> None:
     """
     if packages is None:
         found: Iterable[str] = [config.name for config in import_module("django.apps").apps.get_app_configs()]
+    elif callable(packages):
+        found = packages()
     else:
-        found = packages() if callable(packages) else [packages] if isinstance(packages, str) else packages
+        found = [packages] if isinstance(packages, str) else packages
     for package in found:
         if related is None:
             import_module(package)
@@ -32,6 +34,7 @@ def object_named(name: str) -> Any:
     try:
         return getattr(import_module(module), attribute) if attribute else import_module(module)
     except ModuleNotFoundError:
+        # The last part of the dotted name may be an attribute instead of a module.
         module, _, attribute = module.rpartition(".")
         if not module or not hasattr(import_module(module), attribute):
             raise

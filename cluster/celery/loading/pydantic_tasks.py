@@ -24,6 +24,8 @@ def with_models(function: Callable[..., Any], options: Mapping[str, Any]) -> Cal
             return function.__annotations__
 
     def validated(hint: Any, value: Any) -> Any:
+        """Return `value` as an instance of the model in `hint`, or unchanged if `hint` is not a model."""
+        # `Optional[Model]` counts as `Model`, unless the value is None.
         inner = next((one for one in get_args(hint) if one is not NoneType), None)
         model: Any = inner if value is not None and hint == Optional[inner] else hint  # noqa: UP045
         is_model = inspect.isclass(model) and issubclass(model, base)

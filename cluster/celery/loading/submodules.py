@@ -28,7 +28,8 @@ def maybe_make_aware(moment: datetime, tz: tzinfo | None = None) -> datetime:
     return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC).astimezone(tz or UTC)
 
 
-# Each submodule, parents first: the module whose names it has, and any further names.
+# By Celery's name for a submodule: the module that serves as it (None for an empty one), and names to add to that
+# module. Parents come before their children.
 SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
     "app": (app, {"shared_task": shared.shared_task}),
     "app.base": (app, {}),

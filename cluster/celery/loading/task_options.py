@@ -1,5 +1,7 @@
 """Translates the options of a Celery task into handler options and warnings.
 
+A handler is the function that a Quorate worker calls for a task, and its options are the arguments of `@handler`.
+
 Without `acks_late`, Celery acknowledges a task before running it, so a started task never starts again and is lost if
 its worker dies. That corresponds to the at-most-once guarantee, and lost tasks appear in the dead-letter queue. With
 `acks_late` a task is at-least-once. So is a task that can ask for a retry (`bind`, `autoretry_for`), because
@@ -20,7 +22,7 @@ from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
 from quorate.executor.retries import ATTEMPTS_MAX
 
 CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
-CAP_S = 600.0
+CAP_S = 600.0  # the longest delay before a retry after a time limit
 RATE_UNITS_S = {"s": 1, "m": 60, "h": 3600}
 HIGH_FROM, LOW_TO = 7, 2  # thresholds for priorities from 0 to 9, ordered as in RabbitMQ
 QUEUE_WARNING = "queue= is ignored: a task runs on any node whose --handlers option names its module"
@@ -32,7 +34,7 @@ class TaskOptions(Protocol):
     name: str
     acks_late: bool | None
     autoretry_for: tuple[type[BaseException], ...]
-    can_retry: bool
+    can_retry: bool  # not a Celery option: whether the task may ask for a retry
     ignore_result: bool | None
     max_retries: int | None
     retry_kwargs: Mapping[str, Any]
@@ -75,7 +77,7 @@ def handler_options(task: TaskOptions, setting: Callable[[str], Any]) -> Handler
                 task, has_soft_limit=bool(soft_s), retries_on_worker_loss=_retries_on_worker_loss(task, setting)
             ),
             "max_rate": None if setting("worker_disable_rate_limits") else starts_per_s(rate),
-            "finishes_when_cancelled": True,
+            "finishes_when_cancelled": True,  # a revoke without `terminate` does not interrupt a running task
             "recycle_after": int(recycle_after) if recycle_after else None,
         },
         warnings,
@@ -97,10 +99,12 @@ def _retries_on_worker_loss(task: TaskOptions, setting: Callable[[str], Any]) ->
 
 
 def _retry_policy(task: TaskOptions, *, has_soft_limit: bool, retries_on_worker_loss: bool) -> Retry:
-    on: dict[Any, Retry | None] = {}
+    """Return a policy that retries only after a time limit or a worker's death, if the options ask for that."""
+    on: dict[Any, Retry | None] = {}  # exceptions to the rule of one attempt, by error class
     own_limit = task.retry_kwargs.get("max_retries")
     limit = task.max_retries if own_limit is None else own_limit
     attempts = ATTEMPTS_MAX if limit is None else min(int(limit) + 1, ATTEMPTS_MAX)
+    # In Celery, a soft time limit raises an ordinary `Exception`, which `autoretry_for` can cover.
     if has_soft_limit and any(
         issubclass(TimeLimitExceeded, error_type) or error_type is Exception for error_type in task.autoretry_for
     ):
@@ -129,6 +133,7 @@ def mentions_retry(function: Callable[..., Any]) -> bool:
 
 
 def _has_name(code: Any, name: str) -> bool:
+    """Return whether a code object, or one nested in it, uses `name` as a global or an attribute."""
     return isinstance(code, CodeType) and (
         name in code.co_names or any(_has_name(inner, name) for inner in code.co_consts)
     )

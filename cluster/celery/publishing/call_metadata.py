@@ -10,7 +10,14 @@ from quorate.executor import PayloadError, decode_value, encode_value
 
 
 class CallMetadata(NamedTuple):
-    """`eta` and `expires` are ISO 8601 strings. `ignore_result` is None unless the call overrides the task's option."""
+    """The Celery options of one call. None means that a field is not set.
+
+    Attributes:
+        eta, expires: ISO 8601 strings.
+        ignore_result: Overrides the task's option.
+        is_expired: The call expires before it is due, which Quorate's submit option `expires_s` cannot express.
+        salt: The random part of the task's UUID. The other part is the integer ID that the cluster assigns.
+    """
 
     root_id: str | None = None
     parent_id: str | None = None
@@ -18,10 +25,10 @@ class CallMetadata(NamedTuple):
     expires: str | None = None
     ignore_result: bool | None = None
     headers: Mapping[str, Any] | None = None
-    is_expired: bool | None = None  # it expires before it is due, which the submit option `expires_s` cannot express
+    is_expired: bool | None = None
     priority: int | str | None = None
     queue: str | None = None
-    salt: int | None = None  # of the task's ID
+    salt: int | None = None
 
     def encode(self, task: str) -> bytes:
         """Return the stored form, which is empty if nothing is set. Raises `Refused`, which names `task`."""

@@ -22,6 +22,7 @@ RETRIES = "celery:retries"  # added to the number of earlier attempts to give `r
 REDELIVERED = "celery:redelivered"  # the previous attempt raised `Reject(requeue=True)`
 TAGGED = "celery:tagged"  # the arguments contain tagged values
 
+# A tagged value is `{TYPE: a key of DECODERS, VALUE: text}`. A wrapped result is `{STATE: state, VALUE: value}`.
 TYPE, STATE, VALUE = "celery:type", "celery:state", "value"
 DECODERS: dict[str, Callable[[str], object]] = {
     "datetime": datetime.fromisoformat,
@@ -48,6 +49,12 @@ class StoredResult(NamedTuple):
 
 
 class _Encoder:
+    """Converts values for storage, and records in `has_tags` whether any of them needed a tag.
+
+    With `is_json`, dictionary keys become strings. With `is_result`, other types such as enums and paths are replaced
+    by their closest plain value.
+    """
+
     def __init__(self, *, is_json: bool, is_result: bool = False) -> None:
         self._is_json, self._is_result = is_json, is_result
         self.has_tags = False
@@ -89,6 +96,7 @@ def _is_lazy_text(value: object) -> bool:
 
 
 def _decoded(value: Any) -> Any:
+    """Replace the tagged dictionaries in `value` with the values that they stand for."""
     if isinstance(value, list):
         return [_decoded(item) for item in value]
     if not isinstance(value, dict):

@@ -18,6 +18,7 @@ from quorate.cluster.values.task_ids import parse_salt
 
 MIN_EXPIRY_S = 0.001  # 0 would mean that the task never expires
 CHAIN_ADVICE = "submit the next task at the end of the previous one, with next_task.delay(value)"
+# Options that raise an error, and then options that only cause a warning, each with the advice for the user.
 REFUSED = {
     "link": CHAIN_ADVICE,
     "link_error": "catch the exception in the task and submit the error handler there",
@@ -31,6 +32,8 @@ IGNORED = {
 
 
 class TranslatedOptions(NamedTuple):
+    """Quorate's submit `options`, the `metadata` that is stored with the task for the worker, and warnings."""
+
     options: TaskOptions
     metadata: CallMetadata
     warnings: list[str]
@@ -47,9 +50,10 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         options["at"] = eta = aware(celery_options["eta"])
     if (limit := celery_options.get("expires")) is not None:
         expires = aware(limit) if isinstance(limit, datetime | str) else _after(now, limit)
-        # `expires_s` counts from the due time.
-        options["expires_s"] = max(MIN_EXPIRY_S, (expires - max(now, eta or now)).total_seconds())
+        due = max(now, eta or now)  # `expires_s` counts from the due time
+        options["expires_s"] = max(MIN_EXPIRY_S, (expires - due).total_seconds())
     if (task_id := celery_options.get("task_id")) is not None:
+        # A task ID contains the task's key, which is Quorate's integer ID, and a random salt.
         options["key"] = key_of(task_id)
     metadata = CallMetadata(
         root_id=celery_options.get("root_id"),
@@ -58,7 +62,7 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         expires=None if expires is None else expires.isoformat(),
         ignore_result=celery_options.get("ignore_result"),
         headers=celery_options.get("headers") or None,
-        is_expired=options.get("expires_s") == MIN_EXPIRY_S or None,
+        is_expired=options.get("expires_s") == MIN_EXPIRY_S or None,  # None instead of False, so it is not stored
         priority=celery_options.get("priority"),
         queue=queue if isinstance(queue := celery_options.get("queue"), str) else None,
         salt=celery_options.get("salt") if task_id is None else parse_salt(str(task_id)),

@@ -1,4 +1,8 @@
-"""Submits a task by name: turns a Celery call into the task that the cluster stores."""
+"""Submits a task by name: turns a Celery call into the task that the cluster stores.
+
+The cluster identifies a task by an integer *key*. The ID that the application sees is made of that key and, in UUID
+form, a random *salt*.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +58,7 @@ def new_task(
     """Return the task to submit. Raises `Refused` for unserializable arguments and for unsupported options."""
     parent = parent_request()
     inherited = {} if parent is None else {"root_id": parent.root_id, "parent_id": parent.id}
+    # None means "not given", except that `priority=None` overrides the default priority.
     explicit = {option: value for option, value in options.items() if value is not None or option == "priority"}
     defaults = {"priority": app.conf.task_default_priority, "salt": new_salt(app.conf)}
     translated = submit_options(name, {**defaults, **inherited, **explicit}, datetime.now(UTC))
@@ -65,6 +70,7 @@ def new_task(
 
 
 def submit(app: Application, task: NewTask) -> AsyncResult:
+    """Submit one task, sending the publish signals before and after."""
     (task,) = _before_publish(app, [task])
     return _after_publish(app, task, app.connection.client.submit_call(task).key)
 
@@ -72,20 +78,24 @@ def submit(app: Application, task: NewTask) -> AsyncResult:
 def submit_all(app: Application, tasks: list[NewTask]) -> list[AsyncResult]:
     """Submit the tasks in one request."""
     tasks = _before_publish(app, tasks)
-    answers = accepted(app.connection.client.submit_tasks(tasks))
+    answers = accepted(app.connection.client.submit_tasks(tasks))  # raises if any task was not stored
     return [_after_publish(app, task, answer.key) for task, answer in zip(tasks, answers, strict=True)]
 
 
 def _before_publish(app: Application, tasks: list[NewTask]) -> list[NewTask]:
-    """Send `before_task_publish`. Its receivers expect the task's ID, so keys are reserved if there are any."""
+    """Send `before_task_publish`, and return the tasks with the receivers' changes.
+
+    Receivers expect the task's ID, so if the signal has any, keys are reserved now for the tasks that have none.
+    """
     if not signals.before_task_publish.receivers:
         return tasks
-    missing = sum(not task.key for task in tasks)
-    keys = iter(app.connection.client.reserve(missing) if missing else ())
+    keys_needed = sum(not task.key for task in tasks)
+    keys = iter(app.connection.client.reserve(keys_needed) if keys_needed else ())
     return [publish_signals.before_publish(task, task.key or next(keys), app.conf) for task in tasks]
 
 
 def _after_publish(app: Application, task: NewTask, key: int) -> AsyncResult:
+    """Send `after_task_publish`, and return the `AsyncResult` of the task that was stored under `key`."""
     publish_signals.after_publish(task, key, app.conf)
     return AsyncResult(id_of(key, CallMetadata.decode(task.metadata).salt, app.conf), connection=app.connection)
 

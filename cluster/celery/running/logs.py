@@ -22,6 +22,7 @@ def get_task_logger(name: str) -> logging.Logger:
     parent, logger = logging.getLogger(PARENT), logging.getLogger(name)
     if parent.level == logging.NOTSET:
         parent.setLevel(logging.INFO)
+    # Attach the logger to `celery.task`, unless it already descends from it.
     ancestor = logger.parent
     while ancestor is not None and ancestor is not parent:
         ancestor = ancestor.parent

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from quorate.cluster.celery.exceptions import Retry
 from quorate.executor import Context
 
+# Attributes of Celery's request that have no counterpart in Quorate.
 ALWAYS_NONE = ("callbacks", "chain", "chord", "errbacks", "group", "origin", "reply_to", "timelimit")
 
 
@@ -50,9 +51,9 @@ class Request:
     delivery_info: Mapping[str, Any] = field(default_factory=dict)
     headers: Mapping[str, Any] = field(default_factory=dict)
     outer_request: Request | None = None  # the request of the task that called this one in the same thread
-    has_entered_run: bool = False  # a custom `__call__` has reached the task's function
+    has_entered_run: bool = False  # the task's function has been reached, so a further call of the task is nested
     retry_calls: list[RetryCall] = field(default_factory=list)
-    owner: Any = None  # the task
+    owner: Any = None  # the `Task` object; `task` is its name
     last_state_update: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call
 
     @property
@@ -91,6 +92,7 @@ _running: ContextVar[Request | None] = ContextVar("quorate_celery_request", defa
 
 @contextmanager
 def running(request: Request) -> Iterator[None]:
+    """Make `request` the innermost running request during the block."""
     request.outer_request = _running.get()
     token = _running.set(request)
     try:

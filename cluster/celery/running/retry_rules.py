@@ -31,6 +31,7 @@ def is_exhausted(retries: int, max_retries: int | None) -> bool:
 
 
 def wait_s(delay: RetryDelay, default_s: float, now: datetime) -> float:
+    """Return the seconds until a retry: a nonzero `countdown`, else `eta`, else a zero `countdown` or the default."""
     if delay.eta is not None and not delay.countdown:
         return max(0.0, (aware(delay.eta) - now).total_seconds())
     return max(0.0, float(default_s if delay.countdown is None else delay.countdown))
@@ -51,9 +52,14 @@ def retry_arguments(
     args: Sequence[Any] | None,
     kwargs: Mapping[str, Any] | None,
 ) -> tuple[list[Any], dict[str, Any]]:
-    """Return the arguments of a retry. A new value replaces the current one even if that was passed the other way."""
-    positional = list(current[0] if args is None else args)
-    named = dict(current[1] if kwargs is None else kwargs)
+    """Return the arguments of a retry. `args` and `kwargs` replace their part of `current` unless they are None.
+
+    If only one of them is given, a parameter can end up with both a positional and a keyword value. The new value then
+    wins, and is passed by position.
+    """
+    current_args, current_kwargs = current
+    positional = list(current_args if args is None else args)
+    named = dict(current_kwargs if kwargs is None else kwargs)
     if (args is None) != (kwargs is None):
         for index, parameter in enumerate(list(signature.parameters.values())[: len(positional)]):
             if parameter.kind is parameter.POSITIONAL_OR_KEYWORD and parameter.name in named:

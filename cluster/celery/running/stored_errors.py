@@ -2,6 +2,9 @@
 
 The arguments are added to the exception as a note, so they are the last line of the stored traceback. Rebuilding
 imports nothing and calls nothing but an exception class that this process has already imported.
+
+For a task that failed permanently, Quorate's client raises `TaskDead`. Its message is the stored error with the
+traceback, and its `classes` are the names of the original exception's class and base classes.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from quorate.executor import PayloadError, TaskTimedOut, decode_value, encode_va
 NOTE = "Encoded exception arguments: "
 ARGUMENT_BYTES_MAX = 3000  # the note has to fit into the stored traceback and leave room for the frames
 _NOTE_LINE = re.compile(rf"\n{NOTE}([A-Za-z0-9+/=]+)\n?\Z")
-_EXPIRED_RETRY = re.compile(r"attempt \d+ expired")  # how `RunRules` begins the reason
+_EXPIRED_RETRY = re.compile(r"attempt \d+ expired")  # how a node's error for an expired retry begins
 
 
 class TimeLimitExceeded(TaskTimedOut, exceptions.TimeLimitExceeded):
@@ -36,6 +39,7 @@ def note_arguments(error: BaseException) -> None:
     """Add the arguments of `error` to its traceback, unless its message already says the same."""
     with suppress(Exception):  # a broken `__str__` or `__repr__` must not replace the task's own error
         if notes := getattr(error, "__notes__", None):
+            # Remove the note of an earlier call, in case the same exception is raised again.
             notes[:] = [note for note in notes if not note.startswith(NOTE)]
         if error.args != (str(error),) or "\n" in str(error):
             data = encode_value([_storable(argument) for argument in error.args])
@@ -44,6 +48,7 @@ def note_arguments(error: BaseException) -> None:
 
 
 def _storable(argument: object) -> Any:
+    """Return one argument of an exception in storable form, or its `repr` if it cannot be serialized."""
     stored = dump_result(StoredResult(SUCCESS, argument), is_json=True)
     try:
         encode_value(stored)
@@ -76,6 +81,7 @@ def raised_by(dead: TaskDead) -> BaseException:
 
 
 def _arguments(text: str, class_name: str) -> list[Any]:
+    """Return an exception's arguments from its stored error: those in the note, or else the message alone."""
     if note := _NOTE_LINE.search(text):
         return [load_result(argument).value for argument in decode_value(base64.b64decode(note[1]))]
     message = re.search(rf"(?:^|: ){re.escape(class_name)}: (.*?)(?:\nTraceback \(|\Z)", text, re.DOTALL)
@@ -83,8 +89,10 @@ def _arguments(text: str, class_name: str) -> list[Any]:
 
 
 def _imported_class(stored_name: str) -> type[Exception] | None:
+    """Return the exception class with this dotted name, or None if it is not imported."""
     for name in (stored_name, f"quorate.{stored_name}"):  # Quorate's own classes are stored without this prefix
         parts = name.split(".")
+        # The name does not show where the module ends and the class begins, so try the longest module name first.
         for split in range(len(parts) - 1, 0, -1):
             found: object = sys.modules.get(".".join(parts[:split]))
             for part in parts[split:]:

@@ -1,4 +1,8 @@
-"""Calls a task's function, hooks and signals, and applies `autoretry_for`, for workers and `Task.apply`."""
+"""Calls a task's function, hooks and signals, and applies `autoretry_for`, for workers and `Task.apply`.
+
+`running_to_end` wraps the function so that a lazy return value, such as a generator, is evaluated as part of the run.
+`RetryLater` is Quorate's exception for running a task again, and Celery's `Retry` is a subclass of it.
+"""
 
 from __future__ import annotations
 
@@ -110,6 +114,7 @@ class _Attempt:
         signals.task_postrun.send(task, task=task, retval=retval, state=_state_after(error), **self._call)
 
     def succeeded(self, value: Any) -> Any:
+        """Call the success hooks and return `value`. Raises `Retry` instead if the task called `retry()` earlier."""
         if (retry := self._resolve_retries(value)) is not None:
             self._retry(retry)
         self._value, runtime = value, time.monotonic() - self._started_s
@@ -132,6 +137,7 @@ class _Attempt:
         raise final
 
     def _retry(self, retry: RetryLater) -> None:
+        """Call `on_retry`, send `task_retry`, and raise `retry`."""
         info = ExceptionInfo.of(retry)
         self._task.on_retry(getattr(retry, "exc", None) or retry, *self.hook_args, info)
         signals.task_retry.send(self._task, request=self._request, reason=retry, einfo=info)
@@ -153,9 +159,12 @@ class _Attempt:
         exception.
         """
         retry_calls = self._request.retry_calls
+        # The task continues with the `Retry` that it raised or returned, or else with its last `retry()` call. An
+        # additional call (new arguments and `throw=False`) asks for a separate task instead.
         continuing = next((call.retry for call in reversed(retry_calls) if not call.is_additional), None)
         continuing = outcome if isinstance(outcome, Retry) else continuing
         for other, is_additional in retry_calls:
+            # An ordinary call with the same arguments as the continuing retry is a duplicate of it.
             is_repeated = (
                 continuing is not None and other.next_arguments == continuing.next_arguments and not is_additional
             )

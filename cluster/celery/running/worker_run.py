@@ -27,7 +27,11 @@ EXPIRED = "it expired before it was due"
 
 
 class WorkerRun:
-    """One attempt of `task`. `args` and `kwargs` are the stored arguments."""
+    """One attempt of `task`.
+
+    `args` and `kwargs` are the stored arguments. `context` is Quorate's description of the run, with the task's key
+    (its integer ID) and the attempt number, which starts at 1.
+    """
 
     def __init__(self, task: Task, context: Context, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         self._task = task
@@ -35,6 +39,7 @@ class WorkerRun:
         self._arguments = encode_arguments(args, kwargs) if task.may_repeat else None
         call, metadata = load_call(args, kwargs), CallMetadata.decode(context.metadata)
         self._is_expired = metadata.is_expired
+        # `call.retries` corrects the count where attempts and Celery's retries differ. It can be negative.
         retries = max(0, context.attempt - 1 + call.retries)
         is_redelivered = call.is_redelivered or context.lost_attempts > 0
         conf = task.app.conf
@@ -84,27 +89,32 @@ class WorkerRun:
         return self._returned(value)
 
     def _expired(self) -> Any:
+        """Send `task_revoked` for a task that expired before it was due, and return its result."""
         signals.task_revoked.send(self._task, request=self._request, terminated=False, signum=None, expired=True)
-        return self._stored(states.REVOKED, EXPIRED)
+        return self._serialized(states.REVOKED, EXPIRED)
 
     def _returned(self, value: Any) -> Any:
         if self._request.ignore_result:
-            return value if unfinished_work(value) else None  # the worker fails a task that returns unfinished work
-        return self._stored(states.SUCCESS, value)
+            # A value with work that never ran, such as an unawaited coroutine, is kept so the worker fails the task.
+            return value if unfinished_work(value) else None
+        return self._serialized(states.SUCCESS, value)
 
     def _raised(self, error: Exception) -> Any:
+        """Return the result to store after `Ignore`. Otherwise, raise the exception that the cluster should see."""
         if isinstance(error, Reject) and error.requeue:
             raise self._requeued(error)
         if isinstance(error, Ignore):
             state, meta = self._request.last_state_update
             if state != states.FAILURE:
-                return self._stored(state or states.PENDING, meta)
+                return self._serialized(state or states.PENDING, meta)
+            # The task reported FAILURE with `update_state` before it raised `Ignore`, so it fails.
             error = meta if isinstance(meta, Exception) else TaskError(str(meta))
         if not isinstance(error, RetryLater):
-            note_arguments(error)
+            note_arguments(error)  # lets `AsyncResult.get` rebuild the exception
         raise error
 
     def _requeued(self, rejection: Reject) -> Retry:
+        """Return an immediate retry with the original arguments, flagged as redelivered."""
         retry = Retry(f"rejected: {rejection.reason}")
         if self._arguments is not None:
             args, kwargs = decode_arguments(self._arguments)
@@ -112,7 +122,7 @@ class WorkerRun:
                 retry.next_arguments = encode_arguments(args, {**kwargs, REDELIVERED: True})
         return retry
 
-    def _stored(self, state: str, value: Any) -> Any:
+    def _serialized(self, state: str, value: Any) -> Any:
         result = StoredResult(state, value)
         try:
             return dump_result(result, is_json=self._task.app.conf.result_serializer == "json")

@@ -62,7 +62,8 @@ class Signal:
             warn_once(f"the signal {self.name} {self._difference}")
         identity = dispatch_uid or receiver
         with self._lock:
-            if self._without(identity, sender) == self.receivers:
+            is_new = self._without(identity, sender) == self.receivers
+            if is_new:
                 self.receivers = (*self.receivers, _Connected(identity, receiver, sender))
         return receiver
 
@@ -79,6 +80,7 @@ class Signal:
             return before != self.receivers
 
     def _without(self, identity: object, sender: object) -> tuple[_Connected, ...]:
+        """Return the receivers except the one with this identity and sender."""
         return tuple(
             connected for connected in self.receivers if (connected.identity, connected.sender) != (identity, sender)
         )
@@ -105,7 +107,11 @@ class Signal:
 
 
 class ApplicationSignal(Signal):
-    """A signal whose receivers define schedules. Their exceptions are raised, or their schedules would be removed."""
+    """A signal such as `on_after_configure`, whose receivers define schedules.
+
+    A receiver's exception is raised instead of logged. Otherwise `sync_schedules` would continue without that
+    receiver's schedules, and remove them from the cluster.
+    """
 
     def _call(self, receiver: Receiver, sender: object, named: dict[str, Any]) -> Any:
         try:
@@ -116,4 +122,5 @@ class ApplicationSignal(Signal):
 
 
 def _behind_proxy(sender: Any) -> object:
+    """Return the object behind a proxy such as a shared task, or `sender` itself."""
     return sender._get_current_object() if hasattr(type(sender), "_get_current_object") else sender

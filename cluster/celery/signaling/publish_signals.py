@@ -1,4 +1,7 @@
-"""Sends `before_task_publish` and `after_task_publish`, which describe a task in the form of a Celery message."""
+"""Sends `before_task_publish` and `after_task_publish`, which describe a task in the form of a Celery message.
+
+`key` is the integer by which the cluster identifies the task, and `task.handler` is the task's name.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +20,12 @@ from quorate.executor import decode_arguments
 
 
 class _Message(NamedTuple):
+    """A task in the form of a Celery message. The "body" in `arguments` shares its lists and dicts with `call`."""
+
     call: StoredCall
     metadata: CallMetadata
     standard: dict[str, Any]  # the headers that Celery itself adds
-    arguments: dict[str, Any]  # of both signals
+    arguments: dict[str, Any]  # the keyword arguments that both signals send
 
 
 def routing_key(task: str, metadata: CallMetadata, conf: Settings) -> str:
@@ -64,6 +69,7 @@ def before_publish(task: NewTask, key: int, conf: Settings) -> NewTask:
     call, metadata, standard, arguments = _message(task, key, conf)
     properties = {"correlation_id": standard["id"], "priority": metadata.priority}
     signals.before_task_publish.send(task.handler, **arguments, properties=properties, declare=[], retry_policy=None)
+    # Receivers change the headers and the body in place, so `arguments` and `call` now include their changes.
     custom = {name: value for name, value in arguments["headers"].items() if name not in standard}
     return replace(
         task,

@@ -1,8 +1,9 @@
 """Sends the logging and worker signals when a worker process starts and stops.
 
-A Celery worker forks its pool from a main process that has loaded the application. A node never loads the application,
-so each worker process sends the main process's signals too, because their receivers set up state that tasks need.
-`worker_ready` is the exception: its receivers often submit tasks, so only one worker process of a node sends it.
+A Celery worker forks its pool from a main process that has loaded the application. Quorate's counterpart of that
+main process, the node, never loads the application. Each worker process therefore sends the main process's signals too,
+because their receivers set up state that tasks need. `worker_ready` is the exception: its receivers often submit tasks,
+so only one worker process of a node sends it.
 """
 
 from __future__ import annotations
@@ -76,6 +77,7 @@ def _set_up_logging() -> None:
 def _ready_marker(application: str) -> Path:
     """Return the path of the empty file that records `worker_ready`. All workers of a node get the same path."""
     parent = os.getppid()
+    # Field 22 of `stat` is the parent's start time. With the boot ID, it keeps the name unique if the PID is reused.
     started = Path(f"/proc/{parent}/stat").read_text().rpartition(")")[2].split()[19]
     boot = Path("/proc/sys/kernel/random/boot_id").read_text()
     name = hashlib.sha256(f"{boot} {parent} {started} {application}".encode()).hexdigest()[:32]
@@ -91,7 +93,7 @@ def _send_ready(worker: Worker) -> None:
         with suppress(QuorateError):  # receivers that submit nothing need neither an address nor a token
             while time.monotonic() < end_s and not any(node.ready for node in worker.app.client.nodes()):
                 time.sleep(POLL_S)
-        marker.touch(0o600, exist_ok=False)
+        marker.touch(0o600, exist_ok=False)  # atomic, so only one worker succeeds
     except FileExistsError:
         return
     except OSError as error:

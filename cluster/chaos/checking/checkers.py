@@ -1,8 +1,12 @@
 """The checkers of a chaos run: one function per invariant, which finds its violations in a history.
 
-`invariants.py` lists them. They rely on external evidence: lines in a file and rows in a database. The cluster's own
-reports are used only where there is none, such as for whether a task has finished, or for a user's handler without a
-witness.
+A chaos run injects faults into a cluster under load, and its `History` records the submits, the faults and the
+*effects*: the lines in a file and rows in a database that tasks wrote. A task is identified by its integer *key*, and
+`work` is its type in the workload. `durable_submits` omits the tasks that a broker failover was allowed to lose.
+
+The checkers rely on effects. The cluster's own reports are used only where there is no such evidence, such as for
+whether a task has finished, or for a user's own task function (handler) whose effects `--witness` does not locate.
+`invariants.py` lists the checkers.
 """
 
 from __future__ import annotations
@@ -26,7 +30,9 @@ from quorate.cluster.chaos.checking.queries import (
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
-SESSION_LOSS_S = 8.0  # earliest loss of a session: it lasts 11 s and was renewed up to 2.5 s before the fault
+# A session is a node's lease in the ledger, the state that Raft replicates. It lasts 11 s and was renewed up to
+# 2.5 s before a fault, so it is lost at the earliest this long after the fault began.
+SESSION_LOSS_S = 8.0
 CATCH_UP_S = 5.0  # time for a returning node to catch up with the ledger
 CLOCK_TOLERANCE_S = 0.002  # nodes store times in whole milliseconds
 
@@ -64,10 +70,15 @@ def find_lost(history: History) -> list[Violation]:
 
 
 def find_premature_commits(history: History) -> list[Violation]:
-    """Find tasks that a committed offset or checkpoint passed before their effect, which a crash would have lost."""
+    """Find tasks that a committed offset or checkpoint passed before their effect, which a crash would have lost.
+
+    A checkpoint is a stored list of a partition's unfinished tasks. Each offset sample has the `open_keys` that Kafka
+    would still have delivered again at that time.
+    """
     samples, first_run = history.offset_samples, first_effect_times([*history.effects, *history.transfers])
     violations: list[Violation] = []
     for submit in durable_submits(history):
+        # Every sample that was taken entirely between the submit and the first effect must contain the key.
         first = bisect_right(samples, submit.accepted_s, key=lambda sample: sample.began_s)
         stop = bisect_right(samples, first_run.get(submit.key, math.inf), key=lambda sample: sample.ended_s)
         passed = next((sample for sample in samples[first:stop] if submit.key not in sample.open_keys), None)
@@ -81,6 +92,7 @@ def find_premature_commits(history: History) -> list[Violation]:
 
 
 def find_duplicate_transfers(history: History) -> list[Violation]:
+    """Find bank transfers, which are exactly-once tasks, that were committed more than once."""
     rows = Counter(transfer.key for transfer in history.transfers)
     return [
         Violation(message=f"transfer {key} was executed {count} times", keys=(key,))
@@ -118,12 +130,16 @@ def find_repeated_at_most_once(history: History) -> list[Violation]:
 
 
 def find_duplicate_slow_effects(history: History) -> list[Violation]:
-    """Find slow tasks with two effects. Their check does not fence, so the cluster must keep attempts apart."""
+    """Find slow exactly-once tasks with two effects.
+
+    Their check for an earlier effect only looks, and cannot block an older attempt that is still running. The cluster
+    itself must therefore keep attempts from overlapping.
+    """
     return _duplicate_effects(history, TaskType.SLOW)
 
 
 def find_duplicate_moved_effects(history: History) -> list[Violation]:
-    """Find tasks that took effect twice after being rescanned, copied forward or lent."""
+    """Find exactly-once tasks that took effect twice after being reread, rewritten or passed to another node."""
     return _duplicate_effects(history, TaskType.BACKLOGGED) + _duplicate_effects(history, TaskType.SPECIAL)
 
 
@@ -137,7 +153,7 @@ def _duplicate_effects(history: History, work: TaskType) -> list[Violation]:
 
 
 def find_split_unique_values(history: History) -> list[Violation]:
-    """Find unique values whose submits returned more than one key."""
+    """Find unique values (idempotency keys) whose submits created more than one task."""
     keys: dict[str, set[int]] = defaultdict(set)
     for submit in history.accepted:
         if submit.unique:
@@ -158,6 +174,7 @@ def find_early_runs(history: History) -> list[Violation]:
     violations: list[Violation] = []
     for effect in history.effects:
         if (task := delayed.get(effect.key)) is not None:
+            # `asked_s` is the time just before the submit call.
             early_s = task.asked_s + task.delay_s - effect.at_s
             overlapping = (
                 fault for fault in clock_faults if fault.ended_s >= task.asked_s and fault.began_s <= effect.at_s
@@ -186,6 +203,7 @@ def find_cancelled_runs(history: History) -> list[Violation]:
 def find_over_limit(history: History) -> list[Violation]:
     """Find violations of the concurrency limit. Interrupted runs left no effect and are not counted."""
     runs = [effect for effect in history.effects if effect.work is TaskType.LIMITED]
+    # Sweep over the starts (+1) and ends (-1) of the runs. At equal times, an end sorts first.
     events = sorted([(run.began_s, 1, run.key) for run in runs] + [(run.at_s, -1, run.key) for run in runs])
     running = 0
     violations: list[Violation] = []
@@ -198,7 +216,10 @@ def find_over_limit(history: History) -> list[Violation]:
 
 
 def find_out_of_order(history: History) -> list[Violation]:
-    """Find runs that overlapped or overtook an earlier task with their order key. `number` is the submit order."""
+    """Find runs that overlapped or overtook an earlier task with the same order key.
+
+    Tasks that share an order key must run one at a time in submit order, which is the order of `effect.number`.
+    """
     order_keys = {submit.key: submit.order_key for submit in history.accepted if submit.order_key}
     runs: dict[str, list[Effect]] = defaultdict(list)
     for effect in sorted(history.effects, key=lambda effect: (effect.number, effect.at_s)):
@@ -224,12 +245,13 @@ def find_wrong_firings(history: History) -> list[Violation]:
                 message=f"the schedule could not be read within {history.recovery_timeout_s:g} s of the last fault"
             )
         ]
+    # The `number` of a scheduled task's effect is its fire time in ms.
     runs = Counter(effect.number for effect in history.effects if effect.work is TaskType.SCHEDULED)
-    seconds = range(min(runs), max(runs) + 1, 1000) if runs else range(0)
+    expected_ms = range(min(runs), max(runs) + 1, 1000) if runs else range(0)
     violations = [
         Violation(message=f"the schedule ran {runs[at_ms]} times for the firing at {at_ms / 1000:.3f}")
-        for at_ms in sorted({*seconds, *runs})
-        if runs[at_ms] != 1 or at_ms not in seconds
+        for at_ms in sorted({*expected_ms, *runs})
+        if runs[at_ms] != 1 or at_ms not in expected_ms
     ]
     if len(runs) != history.fired:
         violations.append(Violation(message=f"the schedule fired {history.fired} times, but {len(runs)} firings ran"))
@@ -237,7 +259,10 @@ def find_wrong_firings(history: History) -> list[Violation]:
 
 
 def find_wrong_orders(history: History) -> list[Violation]:
-    """Find committed orders whose task never ran, and rolled-back orders whose task ran."""
+    """Find committed orders whose task never ran, and rolled-back orders whose task ran.
+
+    An order is a database transaction that also stores a task in the outbox table, from which it is submitted.
+    """
     ran = executed_orders(history)
     missing = history.committed - ran - orders_at_risk(history)
     lost = [Violation(message=f"order {number} was committed, but its task never ran") for number in missing]

@@ -1,5 +1,7 @@
 """The input of the checkers: the accepted submits, their actual effects and the final task states.
 
+A chaos run injects faults into a cluster under load, and checkers then search its `History` for broken guarantees. An
+*effect* is what a task wrote outside the cluster. In all records, `key` is the task's integer ID and `work` its type.
 Times are wall-clock seconds, which all processes on the machine share.
 """
 
@@ -21,14 +23,16 @@ class TaskType(enum.Enum):
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
     AT_MOST_ONCE = "at-most-once"
-    SLOW = "slow"  # exactly-once with a check that does not fence, and long enough to be taken over while it runs
-    UNIQUE = "unique"
+    # Exactly-once, and long enough for another node to take it over while it runs. Its check for an earlier effect
+    # cannot block the older attempt.
+    SLOW = "slow"
+    UNIQUE = "unique"  # submitted with an idempotency key
     DELAYED = "delayed"
     CANCELLED = "cancelled"  # delayed, and cancelled as soon as it is accepted
     LIMITED = "limited"  # under a cluster-wide concurrency limit
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
-    SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the other nodes lend these tasks
-    ORDER_KEY = "sequenced"  # with one of a few order keys
+    SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the others pass these tasks to it
+    ORDER_KEY = "sequenced"  # with one of a few order keys; tasks that share one run in submit order
     OUTBOX = "ordered"  # submitted through the outbox, in a database transaction
     SCHEDULED = "scheduled"  # created by a schedule, one per firing
     USER_HANDLER = "yours"  # the user's own handler
@@ -100,7 +104,11 @@ class InjectedFault:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OffsetSample:
-    """The keys that neither a committed offset nor a checkpoint had passed, read between two points in time."""
+    """The tasks that Kafka would deliver again after a crash, read between `began_s` and `ended_s`.
+
+    `open_keys` are the keys that neither a committed offset nor a checkpoint (a stored list of a partition's unfinished
+    tasks) had passed.
+    """
 
     began_s: float
     ended_s: float
@@ -124,7 +132,7 @@ class History:
         user_guarantee: The guarantee of the user's handler.
         fired: The schedule's number of firings according to the cluster, or None if it could not be read.
         cancelled: The keys that the cluster reported as cancelled before they started.
-        committed, rolled_back: Order numbers, by the outcome of their transaction.
+        committed, rolled_back: The numbers of the orders (transactions with an outbox task), by their outcome.
         in_outbox: When each relayed order's task entered and left the outbox.
         limit: The concurrency limit of the limited tasks.
         leaks: Descriptions of leaked resources.

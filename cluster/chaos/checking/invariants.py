@@ -1,4 +1,8 @@
-"""Lists the invariants of a chaos run, each with its checker, and checks a history against all of them."""
+"""Lists the invariants of a chaos run, each with its checker, and checks a history against all of them.
+
+A chaos run injects faults into a cluster under load. Its history records the submits, the faults and what the tasks
+did. Each invariant has a stable name, which is its key in `INVARIANTS`, and a title for people to read.
+"""
 
 from __future__ import annotations
 

@@ -20,6 +20,7 @@ EXIT_TIMEOUT_S = 5.0  # time for workers to exit after their node
 
 
 def excessive_resource_use(nodes: Mapping[str, psutil.Process]) -> list[str]:
+    """Describe each resource of which a node uses more than the maximum. `nodes` has the processes by name."""
     problems: list[str] = []
     for name, process in nodes.items():
         with suppress(psutil.NoSuchProcess):
@@ -44,6 +45,7 @@ def leftover_processes(folder: Path) -> list[str]:
 
 
 def _started_in(folder: Path) -> list[psutil.Process]:
+    """Return the live processes of the chaos run in `folder`, recognized by a variable that they inherit."""
     found: list[psutil.Process] = []
     for process in psutil.process_iter():
         with suppress(psutil.Error):

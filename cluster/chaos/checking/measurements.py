@@ -1,4 +1,8 @@
-"""Figures for the report of a chaos run, such as recovery times. They do not decide whether it passed."""
+"""Figures for the report of a chaos run, such as recovery times. They do not decide whether it passed.
+
+A chaos run injects faults into a cluster under load, and its `History` records the submits, the faults and the
+*effects* that tasks wrote outside the cluster. A task is identified by its integer `key`, and `work` is its type.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +27,15 @@ def recovery_times(history: History) -> list[float]:
     Tasks that never ran are ignored here, because the checkers report them.
     """
     first_run = first_runs(history)
+    # (due time, first run) of each task, ordered by due time.
     tasks = sorted((submit.accepted_s + submit.delay_s, first_run.get(submit.key, 0.0)) for submit in history.accepted)
+    # `latest[n]` is the time by which the first n tasks had all run.
     latest = list(accumulate((run_s for _, run_s in tasks), max, initial=0.0))
-    return [
-        max(0.0, latest[bisect_right(tasks, (fault.ended_s, math.inf))] - fault.ended_s) for fault in history.faults
-    ]
+    times_s = []
+    for fault in history.faults:
+        due_count = bisect_right(tasks, (fault.ended_s, math.inf))
+        times_s.append(max(0.0, latest[due_count] - fault.ended_s))
+    return times_s
 
 
 def first_runs(history: History) -> dict[int, float]:
@@ -46,5 +54,6 @@ def released_backlog(history: History) -> int:
 def lost_with_brokers(history: History) -> int:
     """Return how many tasks were lost in broker failovers, counting only those that must leave an effect."""
     with_required_effect = [submit for submit in history.accepted if submit.work not in MAY_HAVE_NO_EFFECT]
+    # Outbox tasks are not among the accepted submits, so they are counted by their order number.
     orders = orders_at_risk(history) - executed_orders(history)
     return len(may_be_lost(with_required_effect, history.faults) - keys_with_effects(history)) + len(orders)

@@ -1,5 +1,9 @@
 """Queries on a chaos run's history that the checkers, the measurements and the run itself share.
 
+The history records the submits, the injected faults and the *effects* that tasks wrote outside the cluster. A task is
+identified by its integer `key`, and `work` is its type. An *order* is a database transaction that stores a task in an
+outbox table, from which a relay submits it.
+
 With `--acks 1`, a broker failover may lose acknowledged tasks. That is expected, so the checkers skip those tasks.
 """
 
@@ -17,7 +21,10 @@ BROKER_DEATH_S = 2.0  # a dying broker runs alone for half a second, and its las
 
 
 def may_be_lost(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFault]) -> set[int]:
-    """Return the keys that a broker failover may have lost. Unique and ordered tasks are replicated first."""
+    """Return the keys that a broker failover may have lost.
+
+    Tasks with an idempotency key or an order key are safe, because they are replicated before they are acknowledged.
+    """
     failover_times = [fault.began_s for fault in faults if fault.may_lose]
     return {
         submit.key
@@ -48,6 +55,7 @@ def orders_at_risk(history: History) -> set[int]:
 
 
 def executed_orders(history: History) -> set[int]:
+    """Return the numbers of the orders whose task ran."""
     return {effect.number for effect in history.effects if effect.work is TaskType.OUTBOX}
 
 
@@ -57,6 +65,7 @@ def keys_with_effects(history: History) -> set[int]:
 
 
 def first_effect_times(effects: Iterable[Effect | Transfer]) -> dict[int, float]:
+    """Return the time of each task's earliest effect, by key."""
     first_times: dict[int, float] = {}
     for effect in effects:
         first_times[effect.key] = min(effect.at_s, first_times.get(effect.key, effect.at_s))
@@ -64,7 +73,11 @@ def first_effect_times(effects: Iterable[Effect | Transfer]) -> dict[int, float]
 
 
 def is_settled(work: TaskType, state: TaskState) -> bool:
-    """Return whether the cluster is done with a task for now. A user's task may also be retrying or in doubt."""
+    """Return whether the cluster is done with a task for now.
+
+    A task of the user's own code may also be waiting for a retry, or be in doubt: waiting for an operator to decide
+    whether its effect has happened.
+    """
     return state in FINAL_STATES or (
         work is TaskType.USER_HANDLER and state in (TaskState.RETRYING, TaskState.IN_DOUBT)
     )
@@ -72,4 +85,5 @@ def is_settled(work: TaskType, state: TaskState) -> bool:
 
 def has_never_run(answer: Cancellation) -> bool:
     """Return whether the task was cancelled before it ever started, so that it must have no effect."""
+    # The answer is truthy if the task was cancelled. `node` is set if it had started, and `attempt` if it had failed.
     return bool(answer) and answer.node is None and not answer.attempt

@@ -1,5 +1,8 @@
 """Counts the effects of the user's own handler at a location that the user names.
 
+A chaos run can submit tasks of the user's own function (handler) while it injects faults. `--witness` says where those
+tasks leave their effects, so that lost and repeated ones can be found.
+
 The location has one line or row per effect, which holds the sequence number of the submit. It is one of:
 
 - a file: /srv/sent.txt
@@ -42,6 +45,7 @@ class Witness:
 
 
 def _read(location: str) -> Counter[int]:
+    """Return how often each submit number occurs at `location`."""
     try:
         if location.startswith((*SCHEMES, SQLITE)):
             return Counter(_column(location))
@@ -66,6 +70,7 @@ def _numbers(lines: Iterable[str]) -> Iterable[int]:
 
 
 def _column(location: str) -> list[int]:
+    """Return the values of the column that `location` names in the form URL#TABLE.COLUMN."""
     url, _, name = location.partition("#")
     column_match = _COLUMN.fullmatch(name)
     if column_match is None:

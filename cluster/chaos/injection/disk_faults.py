@@ -1,6 +1,10 @@
 """Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow.
 
-Each class implements `Fault` from `faults.py`. `Kind` in `plan.py` explains the fields that all faults have.
+The ledger is the state that Raft replicates, and each node keeps a copy on its disk. A chaos run calls `begin` to
+inject a fault into the nodes in `names`, and `end` to undo it. `sandbox` is the run's temporary cluster.
+
+Every fault has a `name`, a `target` from which the nodes are chosen, a range `lasts_s` for its duration, an estimate
+`recovery_s` of how long ending it takes, and the operator actions that may run meanwhile (`allowed_maintenance`).
 """
 
 from __future__ import annotations
@@ -60,7 +64,7 @@ class RefuseWrites:
             sandbox.await_exits(names)
         finally:
             for name in names:
-                sandbox.machines.set_disk(name)
+                sandbox.machines.set_disk(name)  # the defaults are a healthy disk
             sandbox.start(names)
 
 
@@ -68,7 +72,8 @@ class RefuseWrites:
 class WipeDisk:
     """Kills a node and restarts it without its ledger.
 
-    The fault ends when the node has copied the ledger from the others, because an earlier second loss could destroy it.
+    The fault ends when the node has copied the ledger from the others, because losing a second copy before then could
+    destroy the ledger.
     """
 
     name: str
@@ -131,6 +136,7 @@ class DegradeDisk:
 
 
 def _require_minority(sandbox: Sandbox, names: Sequence[str]) -> None:
+    """Skip the fault, by raising `TargetUnavailable`, unless `names` are fewer than half of the nodes."""
     if 2 * len(names) >= len(sandbox.names):
         raise TargetUnavailable(
             "this fault would destroy the ledger; only a minority of the nodes may lose their disks"

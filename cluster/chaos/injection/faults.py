@@ -1,8 +1,11 @@
 """Defines the process, network, resource and clock faults, each of which is undone when its time is over.
 
+A chaos run calls `begin` to inject a fault into `sandbox`, its temporary cluster, and `end` to undo it. Every fault has
+a `name`, a `target` from which the nodes are chosen, a range `lasts_s` for its duration, an estimate `recovery_s` of
+how long ending it takes, and the operator actions that may run meanwhile (`allowed_maintenance`).
+
 To add a fault, write a class that implements `Fault` and list it in `kinds.py`. Faults never overlap, so an instance
-can keep state between `begin` and `end`, such as the processes that it stopped. `Kind` in `plan.py` explains the
-fields that all faults have.
+can keep state between `begin` and `end`, such as the processes that it stopped.
 """
 
 from __future__ import annotations
@@ -23,11 +26,11 @@ from quorate.cluster.local.processes import send_signal
 # Ranges from which the planner draws a fault's duration, in seconds.
 DOWN_S = (0.2, 6.0)
 PAUSED_S = (0.5, 10.0)  # both shorter and longer than an election and a Kafka session timeout of 6 s
-# After 11 s a silent node's session is closed, and others take over the tasks that its workers still run.
+# After 11 s a silent node loses its lease, and others take over the tasks that its workers still run.
 FROZEN_S = (0.5, 20.0)
 INSTANT = (0.0, 0.0)
 ANY_MAINTENANCE = tuple(Maintenance)
-NO_RESTARTS = (Maintenance.MEMBERS,)  # for faults that a restart of the node would undo
+NO_RESTARTS = (Maintenance.MEMBERS,)  # only membership changes, for faults that a restart of the node would undo
 CUT = Rule(cut=True)
 DELAYED = Rule(delay_s=0.1, jitter_s=0.1)  # a round trip of 0.2 to 0.4 s; the election timeout is at least 0.4 s
 LOSSY = Rule(loss=0.1)
@@ -157,7 +160,7 @@ class PauseBroker:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KillRelay:
-    """Kills the outbox relay, and restarts it when the fault ends."""
+    """Kills the relay, which submits the tasks in the outbox table, and restarts it when the fault ends."""
 
     name: str
     target: Target = Target.RELAY
@@ -174,7 +177,7 @@ class KillRelay:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailOver:
-    """Kills a broker that has unreplicated records. Another broker takes over, and it returns as a follower."""
+    """Kills a broker that has unreplicated records. Another takes over, and the killed one returns as a follower."""
 
     name: str
     target: Target = Target.BROKER
@@ -278,11 +281,14 @@ class ExhaustMemory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetClock:
-    """Makes a node's wall clock jump or drift until the fault ends. `max_error_s` is the maximum error."""
+    """Makes a node's wall clock jump by `ahead_s`, or drift, until the fault ends.
+
+    `max_error_s` is an upper bound on the resulting clock error, for which the checks of the run allow.
+    """
 
     name: str
     ahead_s: float = 0.0
-    drift: float = 0.0  # drift, in seconds per second
+    drift: float = 0.0  # seconds gained per second
     max_error_s: float = 2.0
     target: Target = Target.NODE
     lasts_s: tuple[float, float] = PAUSED_S

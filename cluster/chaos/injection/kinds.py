@@ -1,4 +1,8 @@
-"""Lists all kinds of faults that a plan can choose from."""
+"""Lists all kinds of faults from which the plan of a chaos run can choose.
+
+"The leader" is the node that leads the Raft group, and a node's "peers" are the other nodes. `MULTI_BROKER_KINDS` need
+more than one Kafka broker.
+"""
 
 from __future__ import annotations
 

@@ -6,8 +6,8 @@ startup. It patches them to follow the settings in a shared, memory-mapped file.
 - Clock: `time.time` and `time.time_ns` are offset, and `time.monotonic` is unchanged, as when a real clock is set.
   Times read by C code, such as Kafka record timestamps and `datetime.now`, stay correct. libfaketime would change those
   too, but it makes `time.sleep` fail and the Kafka library wait too long.
-- Disk: only the ledger uses `os.pwrite` and `os.fdatasync`, so these are patched. On a full disk, files can grow only
-  by the space that was freed since it became full.
+- Disk: only the node's Raft storage uses `os.pwrite` and `os.fdatasync`, so these are patched. On a full disk, files
+  can grow only by the space that was freed since it became full.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 
 STATE_FILE_VARIABLE = "QUORATE_CHAOS_MACHINE"  # environment variable with the path of a node's shared file
 HOOK = "sitecustomize"
-_STATE_FORMAT = struct.Struct("ddddii")
+_STATE_FORMAT = struct.Struct("ddddii")  # the fields of `MachineState`
 
 
 class MachineState(NamedTuple):
@@ -66,15 +66,18 @@ class Machines:
 
     def set_clock(self, name: str, ahead_s: float = 0.0, drift: float = 0.0) -> None:
         """Set the node's clock ahead by `ahead_s`, and make it gain `drift` seconds per second from now on."""
+        # Readers add `drift * time.monotonic()`, so its current value is subtracted for the drift to start at zero.
         self._update(name, ahead_s=ahead_s - drift * time.monotonic(), drift=drift)
 
     def set_disk(
         self, name: str, *, is_full: bool = False, flush_s: float = 0.0, write_errno: int = 0, flush_errno: int = 0
     ) -> None:
+        """Set the faults of the node's disk. The defaults restore a healthy disk."""
         full_since_s = time.monotonic() if is_full else 0.0
         self._update(name, full_since_s=full_since_s, flush_s=flush_s, write_errno=write_errno, flush_errno=flush_errno)
 
     def _update(self, name: str, **changes: Any) -> None:
+        """Write the node's new state to its file. The file is not truncated, because the node has it mapped."""
         self._states[name] = self._states[name]._replace(**changes)
         with open(self._folder / name, "r+b" if (self._folder / name).exists() else "wb") as file:
             file.write(_STATE_FORMAT.pack(*self._states[name]))
@@ -93,7 +96,7 @@ class _Disk:
         _fail_with(_read_state(self._shared).write_errno)
         if self._is_full():
             grows_bytes = max(0, offset + len(data) - os.fstat(handle).st_size)
-            missing_bytes = max(0, grows_bytes - self._free_bytes)
+            missing_bytes = max(0, grows_bytes - self._free_bytes)  # the part of `data` that does not fit
             if missing_bytes and missing_bytes >= len(data):
                 _fail_with(errno.ENOSPC)
             self._free_bytes -= grows_bytes - missing_bytes
@@ -117,6 +120,7 @@ class _Disk:
         self._fdatasync(handle)
 
     def _is_full(self) -> bool:
+        """Return whether the disk is full. Each time it becomes full, the free space starts at zero."""
         full_since_s = _read_state(self._shared).full_since_s
         if full_since_s != self._full_since_s:
             self._full_since_s, self._free_bytes = full_since_s, 0

@@ -1,6 +1,7 @@
 """Performs operator actions during a fault: a rolling restart or a membership change.
 
-An action starts with the fault, in its own thread, and each step has a deadline. The next fault waits for it.
+In a chaos run, an action starts together with a fault, in its own thread, and each step has a deadline. The next fault
+waits for the action to finish. `sandbox` is the run's temporary cluster, and a member is a node of its Raft group.
 """
 
 from __future__ import annotations
@@ -31,14 +32,15 @@ def maintain(maintenance: Maintenance, name: str, sandbox: Sandbox) -> None:
 
 
 def _rolling_restart(first: str, sandbox: Sandbox) -> None:
+    """Restart every node in turn, beginning with `first`, and wait for all to be ready after each restart."""
     start = sandbox.names.index(first)
     for name in sandbox.names[start:] + sandbox.names[:start]:
         if sandbox.is_aborted.is_set():
             return
         sandbox.restart(name)
-        if missing := sandbox.await_ready(time.monotonic() + STEP_TIMEOUT_S):
+        if unready := sandbox.await_ready(time.monotonic() + STEP_TIMEOUT_S):
             raise Unavailable(
-                f"{', '.join(missing)} did not become ready within {STEP_TIMEOUT_S:g} s of restarting {name}"
+                f"{', '.join(unready)} did not become ready within {STEP_TIMEOUT_S:g} s of restarting {name}"
             )
 
 

@@ -31,7 +31,11 @@ class Direction(enum.Flag):
 
 
 class Network:
-    """The proxies of a run. By node name, `peers` has its peer address and `kafka` its address for each broker."""
+    """The proxies of a chaos run.
+
+    `peers` maps each node's name to the address at which the other nodes reach it. `kafka` maps the name to the
+    addresses at which that node reaches the brokers. A `Rule` says how a link is cut or degraded.
+    """
 
     def __init__(self, peers: Mapping[str, str], kafka: Mapping[str, Sequence[str]]) -> None:
         self._peers, self._kafka = peers, kafka
@@ -82,4 +86,5 @@ class Network:
 
 
 def _bind_address(address: str) -> str:
+    """Return the address on which the server behind this proxy address really listens."""
     return f"{HOST}:{address.rpartition(':')[2]}"

@@ -1,4 +1,4 @@
-"""Plans the faults of a run, as a pure function of the seed, the duration and the cluster size.
+"""Plans the faults of a chaos run, as a pure function of the seed, the duration and the cluster size.
 
 Faults never overlap, but the pause between them is often shorter than a recovery. Kinds are drawn from a shuffled deck,
 so a short plan has many different kinds and a long one has all. The plan chooses only targets, times and concurrent
@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-GAP_S = (0.5, 6.0)  # range of the pause between two faults, often shorter than a takeover
+GAP_S = (0.5, 6.0)  # range of the pause between two faults, often shorter than the cluster's recovery
 FIRST_AFTER_S = 1.0
 RESTART_S = 15.0  # approximate time for one node to finish its slow tasks and restart
 
@@ -36,7 +36,7 @@ class Maintenance(enum.StrEnum):
     ROLL = "all nodes are restarted one by one"
 
 
-# Probability per fault that allows the action. A rolling restart takes as long as five faults.
+# The probability of each action during a fault that allows it. A rolling restart takes as long as five faults.
 MAINTENANCE_PROBABILITY = {Maintenance.MEMBERS: 0.25, Maintenance.ROLL: 0.06}
 
 
@@ -84,6 +84,7 @@ def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int
     deck: list[Kind] = []
     at_s = min(FIRST_AFTER_S, length_s / 2)
     while at_s < length_s:
+        # Shuffle a new deck when the last one is used up.
         deck = deck or rng.sample(kinds, len(kinds))
         kind = deck.pop()
         lasts_s, places = rng.uniform(*kind.lasts_s), _choose_nodes(kind.target, rng, nodes)
@@ -107,6 +108,7 @@ def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int
 
 
 def _choose_maintenance(kind: Kind, rng: random.Random, nodes: int, *, left_s: float) -> Maintenance | None:
+    """Draw at most one action that the fault allows and that is possible in the `left_s` seconds left."""
     fits = {Maintenance.MEMBERS: nodes > 1, Maintenance.ROLL: left_s >= nodes * RESTART_S}
     return next(
         (
@@ -119,6 +121,7 @@ def _choose_maintenance(kind: Kind, rng: random.Random, nodes: int, *, left_s: f
 
 
 def _choose_nodes(target: Target, rng: random.Random, nodes: int) -> tuple[int, ...]:
+    """Return the indexes of the nodes that a fault with this target affects."""
     match target:
         case Target.NODE | Target.LEADER:
             return (rng.randrange(nodes),)

@@ -47,11 +47,14 @@ class Rule:
 
 
 PASS = Rule()
-Pair = tuple[str, str]
+Pair = tuple[str, str]  # (sender, receiver)
 
 
 def source_in_hello(data: bytes) -> str | None:
-    """Return the dialing node from its first non-TLS frame, or None if it is incomplete. Raises `ValueError`."""
+    """Return the ID of the dialing node from the first bytes of a connection, or None if more bytes are needed.
+
+    A node's first frame is a `Hello` with its ID. The connection must not use TLS. Raises `ValueError` for other data.
+    """
     reader = FrameReader()
     reader.add(data)
     for message in reader.take(1):
@@ -63,7 +66,10 @@ def source_in_hello(data: bytes) -> str | None:
 
 
 class Proxy:
-    """A thread-safe proxy. `nodes` maps each public address, which is the node's ID, to its bind address."""
+    """A thread-safe proxy. `nodes` maps each public address, which is the node's ID, to its bind address.
+
+    `source` identifies the sender from the first bytes of a connection, and returns None if it needs more.
+    """
 
     def __init__(
         self, nodes: Mapping[str, str], *, seed: int = 0, source: Callable[[bytes], str | None] = source_in_hello
@@ -71,7 +77,8 @@ class Proxy:
         self._nodes, self._source = dict(nodes), source
         self._rng = random.Random(seed)
         self._rules: dict[Pair, Rule] = {}
-        self._changed: dict[Pair, asyncio.Event] = {}
+        self._changed: dict[Pair, asyncio.Event] = {}  # wakes the tasks that wait for a pair's rule to change
+        # By the task that serves a connection: its pair, and the writers of its two sockets.
         self._connections: dict[asyncio.Task[None], tuple[Pair, list[asyncio.StreamWriter]]] = {}
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="proxy", daemon=True)
@@ -163,10 +170,12 @@ class Proxy:
     async def _serve(
         self, receiver: str, bind: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
+        """Serve one connection: identify the sender, connect to `bind`, and forward until either direction ends."""
         task = asyncio.current_task()
         assert task is not None
         writers = [writer]
         try:
+            # Registered before the sender is known, so that `stop` can close the connection.
             self._connections[task] = (("?", receiver), writers)
             sender, first = await asyncio.wait_for(self._read_source(reader), FIRST_FRAME_S)
             self._connections[task] = ((sender, receiver), writers)
@@ -191,6 +200,7 @@ class Proxy:
                 stream.close()
 
     async def _read_source(self, reader: asyncio.StreamReader) -> tuple[str, bytes]:
+        """Read until the sender is identified. Return it, and the bytes that still have to be forwarded."""
         data = b""
         while (sender := self._source(data)) is None:
             more = await reader.read(CHUNK_BYTES)
@@ -205,9 +215,11 @@ class Proxy:
         A real cut drops the TCP handshake, so the target must not see the connection before then, or at all if the
         caller gives up. Raises `OSError` in that case.
         """
+        sender, receiver = pair
         more = b""
+        # Keep reading while waiting, because that is the only way to notice that the caller has disconnected.
         reading = asyncio.create_task(reader.read(CHUNK_BYTES))
-        uncut = asyncio.create_task(self._wait_until_uncut(pair, (pair[1], pair[0])))
+        uncut = asyncio.create_task(self._wait_until_uncut(pair, (receiver, sender)))
         try:
             while not uncut.done():
                 await asyncio.wait((reading, uncut), return_when=asyncio.FIRST_COMPLETED)
@@ -266,6 +278,7 @@ class Proxy:
                 return
 
     def _delivery_time(self, pair: Pair) -> float:
+        """Return the loop time at which a chunk that arrives now may be delivered under the pair's rule."""
         rule = self._rules.get(pair, PASS)
         lost_s = RETRANSMIT_S if rule.loss and self._rng.random() < rule.loss else 0.0
         return self._loop.time() + rule.delay_s + self._rng.random() * rule.jitter_s + lost_s
