@@ -3,6 +3,12 @@
 One background thread, the *owner thread* (`owner_thread.py`), owns all scheduling state. The methods here only pass it
 tasks and commands through its inbox, the `Intake`, so they may be called from any thread. Callbacks run on the owner
 thread and must not block.
+
+Terms: a *runner* is a worker process or remote worker, and a *source* is the code that it loads, such as a set of
+modules or a jar. A *lane* is a queue for tasks of similar cost (short or long, CPU-bound or I/O-bound), and a *label*
+is the lane that measurements have chosen for a handler. A task's *kind* names a subset of its handler's tasks that is
+measured separately, and its `seq` is the ID that the caller gives it. A handler's *check* reports whether a task's side
+effect has already happened. A *lease* is a time-limited permission to run tasks, which the caller keeps renewing.
 """
 
 from __future__ import annotations
@@ -118,8 +124,10 @@ class Executor:
         self._limits = Limits() if limits is None else limits
         self._on_outcomes, self._on_done, self._on_run_times = on_outcomes, on_done, on_run_times
         self._intake = Intake()
+        # The modules form the first source. An executor needs at least one source, even if that is empty.
+        all_sources = (of_modules(tuple(modules)), *sources) if modules or not sources else tuple(sources)
         self._owner = OwnerThread(
-            (of_modules(tuple(modules)), *sources) if modules or not sources else tuple(sources),
+            all_sources,
             self.handlers,
             self._intake,
             Callbacks(
@@ -164,6 +172,7 @@ class Executor:
             self._start(timeout_s)
 
     def _start(self, timeout_s: float) -> None:
+        """Start the owner thread and wait for the sources to load. The caller holds `_start_lock`."""
         owner = self._owner
         self._is_started = True
         self._intake.open(owner.thread)
@@ -192,7 +201,7 @@ class Executor:
             grace_s: Seconds that running tasks get to finish before their processes are killed.
         """
         with self._start_lock:
-            self._is_started = True
+            self._is_started = True  # prevents a later start
         self._stop(grace_s)
 
     def _stop(self, grace_s: float) -> None:

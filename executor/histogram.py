@@ -26,6 +26,7 @@ class Histogram:
         self.sum_s += value_s * times
 
     def include(self, other: Histogram) -> None:
+        """Add the values of another histogram to this one."""
         self.counts = [own + added for own, added in zip(self.counts, other.counts, strict=True)]
         self.sum_s += other.sum_s
 
@@ -46,11 +47,11 @@ class Histogram:
         rank, below = share * self.count, 0
         if not rank:
             return None
-        for number, count in enumerate(self.counts):
+        for bucket, count in enumerate(self.counts):
             if count and below + count >= rank:
-                if number == len(EDGES_S):
+                if bucket == len(EDGES_S):
                     return EDGES_S[-1]
-                low_s = EDGES_S[number - 1] if number else 0.0
-                return low_s + (EDGES_S[number] - low_s) * (rank - below) / count
+                low_s = EDGES_S[bucket - 1] if bucket else 0.0
+                return low_s + (EDGES_S[bucket] - low_s) * (rank - below) / count
             below += count
         return EDGES_S[-1]

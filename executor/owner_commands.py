@@ -1,9 +1,12 @@
 """Implements the `Executor` methods that involve several components, such as `stop`, `cancel` and `statistics`.
 
-`Executor` queues each call in the intake, and the executor's owner thread runs it. A command never blocks: work that
-cannot be done immediately is completed in later turns of that thread's loop.
+`Executor` queues each call for the *owner thread*, which runs its main loop and owns all scheduling state. A command
+never blocks: work that cannot be done immediately is completed in later turns of that loop.
 
 A task has two identifiers here: the `seq` that the caller chose, and the `number` that it gets when sent to a runner.
+
+A *runner* is a worker process or remote worker. To *recall* tasks is to ask it to give back those that have not
+started, and to *drain* it is to let it finish its tasks and exit. A task that ends as RETURNED never started.
 """
 
 from __future__ import annotations
@@ -68,20 +71,21 @@ class OwnerCommands:
         return self._take_back({seq}, Status.CANCELLED, kill_after_s)
 
     def return_or_interrupt(self, seqs: frozenset[int], kill_after_s: float | None) -> None:
+        """End the tasks as RETURNED if they have not started, and interrupt those that are running."""
         self._take_back(seqs, Status.RETURNED, kill_after_s)
 
     def _take_back(self, seqs: Collection[int], unstarted_status: Status, kill_after_s: float | None) -> bool:
         """End tasks that have not started with the status `unstarted_status`, and interrupt those that are running."""
         queued, sent = self._outcomes.take_back(seqs, unstarted_status, time.monotonic(), kill_after_s)
         numbers_by_runner: dict[int, list[int]] = {}
-        for runner, number in sent:
-            numbers_by_runner.setdefault(runner, []).append(number)
-        for runner, numbers in numbers_by_runner.items():
-            process = self._supervisor.runners[runner]
-            process.recall(numbers)
+        for runner_number, number in sent:
+            numbers_by_runner.setdefault(runner_number, []).append(number)
+        for runner_number, numbers in numbers_by_runner.items():
+            runner = self._supervisor.runners[runner_number]
+            runner.recall(numbers)
             for number in numbers:
                 if kill_after_s is not None or not self._finishes_when_cancelled(number):
-                    process.cancel(number)
+                    runner.cancel(number)
         return bool(queued or sent)
 
     def _finishes_when_cancelled(self, number: int) -> bool:
@@ -90,6 +94,7 @@ class OwnerCommands:
         return handler is not None and handler.finishes_when_cancelled
 
     def return_queued(self, seqs: frozenset[int], handlers: Sequence[str], lanes: Sequence[Lane]) -> None:
+        """End as RETURNED the queued tasks that match any of the seqs, handlers or lanes."""
         now = time.monotonic()
         found = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now) if seqs else []
         if handlers or lanes:
@@ -98,7 +103,7 @@ class OwnerCommands:
             self._outcomes.end(task, Status.RETURNED)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Set or renew the lease. Queued tasks that need an earlier lease end as RETURNED."""
+        """Set or renew the lease, the time-limited right to run tasks. Queued tasks of other leases end as RETURNED."""
         if lease != self._supervisor.lease:
             self._outcomes.hold(lease, time.monotonic())
         self._supervisor.hold(lease, until_s)
@@ -115,7 +120,7 @@ class OwnerCommands:
         """Return up to `count` running tasks, longest-running first."""
         now, labels = time.monotonic(), self._scheduler.labels
         running = [row for runner in self._supervisor.runners.values() for row in runner.running()]
-        oldest = sorted(running, key=lambda row: row[1])[:count]
+        oldest = sorted(running, key=lambda row: row[1])[:count]  # each row is (number, start time)
         tasks = [(self._scheduler.task(number), started_s) for number, started_s in oldest]
         return [
             RunningTask(

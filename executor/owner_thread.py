@@ -5,6 +5,10 @@ The loop passes events to the scheduler and carries out its instructions on the 
 Each turn reads messages from runners, accepts tasks and commands, runs timers, carries out instructions and reports
 outcomes. The thread blocks only in the selector and, at shutdown, while killed runners exit. A runner that sends an
 invalid message is killed. An internal error is logged and stops the executor, and every task still gets an outcome.
+
+Other threads pass in tasks and commands through the *intake*, a thread-safe inbox. A *source* is the handler code that
+a runner loads, such as a set of modules or a jar. A *draining* runner finishes its tasks and then exits. A task that
+ends as RETURNED never started, so the caller may run it elsewhere.
 """
 
 from __future__ import annotations
@@ -45,7 +49,7 @@ log = logging.getLogger(__name__)
 TICK_S = 0.05
 IDLE_TICK_S = 0.5
 ENDING_TICK_S = 0.01  # while a runner is exiting
-GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0
+GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use and CPU pressure
 DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
 HOOKS_S = 2.0  # extra time for stop hooks when the executor stops, or after the last task of a long drain
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
@@ -126,11 +130,13 @@ class OwnerThread:
                 self.is_up.set()
 
     def _turn(self) -> None:
+        """Run one iteration of the main loop."""
         supervisor = self.supervisor
         supervisor.wait(self._wait_s(), time.monotonic)
         now = time.monotonic()
         if supervisor.received:
             self._dispatch_all(now)
+        # Handle the runners that have exited, each after its last messages.
         if supervisor.has_ending:
             for runner in supervisor.gone(now):
                 self._dispatch_all(now)
@@ -142,6 +148,7 @@ class OwnerThread:
             self._tick(now)
         if supervisor.received:  # from remote workers, whose messages come in through the inbox
             self._dispatch_all(now)
+        # Let the sources and the scheduler react to these events, and send the result to the runners.
         self.sources.turn(now)
         self.scheduler.tick(now)
         for instruction in self.scheduler.instructions(now):
@@ -154,6 +161,7 @@ class OwnerThread:
         self._reporter.report()
 
     def _wait_s(self) -> float:
+        """Return how long to sleep: until the next tick, the start of a partly filled batch or a rate limit's token."""
         wait_s = min(self._next_tick_s, self.scheduler.backlog.gathers_until_s) - time.monotonic()
         if self.supervisor.has_ending:
             wait_s = min(wait_s, ENDING_TICK_S)
@@ -162,6 +170,7 @@ class OwnerThread:
         return max(0.0, wait_s)
 
     def _is_over(self) -> bool:
+        """Return whether a shutdown was requested, and all runners have exited or its grace period has ended."""
         stop_s = self.commands.stop_s
         if stop_s is None:
             return False
@@ -171,10 +180,11 @@ class OwnerThread:
         return time.monotonic() >= stop_s + (HOOKS_S if self.scheduler.is_idle else 0.0)
 
     def _accept(self, item: Item, now: float) -> None:
+        """Handle one item from the intake: a command, a request for checks, or tasks to run."""
         if callable(item):
             item()
         elif isinstance(item, CheckRequests):
-            # A check runs as a task of a separate handler.
+            # A check, which reports whether a task's side effect has happened, runs as a task of a separate handler.
             tasks = [task._replace(handler=check_name(task.handler)) for task in item]
             for request, task in zip(item, tasks, strict=True):
                 declared = self._table.checks.get(task.handler)
@@ -184,7 +194,9 @@ class OwnerThread:
             self._offer(item, self._table.handlers, now)
 
     def _offer(self, tasks: Sequence[Task], handlers: Mapping[str, Handler], now: float) -> None:
+        """Queue tasks in the scheduler, and immediately end those that cannot run."""
         self._reporter.accepted += len(tasks)
+        # An idle executor uses longer intervals, so bring its timers forward.
         self._next_tick_s = min(self._next_tick_s, now + TICK_S)
         self._next_gauges_s = min(self._next_gauges_s, now + GAUGES_S)
         runnable, refused = self._table.split_runnable(tasks, handlers)
@@ -197,7 +209,7 @@ class OwnerThread:
         try:
             self.scheduler.offer(runnable, now)
         except Exception:
-            self._outcomes.displaced(runnable)
+            self._outcomes.displaced(runnable)  # so that the shutdown that follows still gives them an outcome
             raise
 
     def _tick(self, now: float) -> None:
@@ -217,6 +229,7 @@ class OwnerThread:
             elif now > max(runner.draining_s + DRAIN_S, runner.busy_s + HOOKS_S):  # its stop hooks hang
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
+        # A caller with this callback keeps the backlog itself, so return the tasks that cannot start soon.
         if self._callbacks.capacity is not None:
             for task in scheduler.view.take_surplus(now, self._table.checks):
                 self._outcomes.end(task, Status.RETURNED)
@@ -265,27 +278,30 @@ class OwnerThread:
     # Messages and exits of runners.
 
     def _dispatch_all(self, now: float) -> None:
+        """Parse and handle the messages that have arrived from runners."""
         received, self.supervisor.received = self.supervisor.received, []
         for runner, raw in received:
             try:
                 message = parse_message(raw)
             except FrameError as error:
                 log.error("%s sent an invalid message and will be killed: %s", runner.name, error)
-                runner.end()
+                runner.end()  # kills it; its running tasks count as having died
             else:
                 self.dispatch.receive(runner, message, now)
                 if isinstance(message, WorkerReady):
                     self._check_startup()
 
     def _handle_exit(self, runner: Runner, now: float) -> None:
-        """Settle the tasks of a runner that has exited. All its messages must have been dispatched."""
+        """End or requeue the tasks of a runner that has exited. All its messages must have been dispatched."""
         numbers = self.scheduler.numbers(runner.number)
         statuses = runner.settle(numbers)
         name, how = runner.name, runner.how_it_ended
         self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)
         any_started = any(status is not Status.RETURNED for _, status in statuses)
+        # An early exit delays the next start. It is one before the runner was ready, or an unrequested one before it
+        # started any of the tasks that it held.
         is_early = not runner.is_ready or bool(numbers and not any_started and runner.draining_s is None)
-        why = runner.refusal or f"{name} ended ({how})"
+        why = runner.refusal or f"{name} ended ({how})"  # `refusal` is the error that the runner itself reported
         runner.close()
         self.scheduler.gone(runner.number, now, early=is_early, why=why)
         if runner.draining_s is not None or self.commands.stop_s is not None:

@@ -5,6 +5,9 @@ Run it with `LOCKS=/var/lib/locks uvicorn --workers 3 examples.web.fastapi_locks
 A lock ends when it is released, or a few seconds after the worker that granted it dies. A slow holder may not notice
 that its lock has ended, so each holder receives a fencing token (`number`) that is higher than the previous one. The
 holder sends the token to the protected resource, which rejects any token lower than the highest it has seen.
+
+`KeyService` is Quorate's Raft-replicated ledger of *keys*, which are integer IDs. Each lock name is bound to one key,
+and holding the lock means holding the exclusive claim on that key.
 """
 
 import os
@@ -46,11 +49,12 @@ app = FastAPI(lifespan=lifespan)
 
 @app.post("/locks/{name}")
 async def lock(name: str) -> dict[str, Any]:
-    keys: KeyService = app.state.keys
-    [spare] = await keys.areserve(1)
-    key = (await keys.abind(name, spare, FOREVER_MS)).key
-    [answer] = await keys.aclaim([(key, 0)])
-    if answer.kind not in TAKEN:
+    ledger: KeyService = app.state.keys
+    # The first request for a name binds it to a new key. Later requests get that key back, and leave theirs unused.
+    [new_key] = await ledger.areserve(1)
+    key = (await ledger.abind(name, new_key, FOREVER_MS)).key
+    [answer] = await ledger.aclaim([(key, 0)])  # 0: this is not a retry of a failed attempt
+    if answer.kind not in TAKEN:  # TAKEN lists the answers that grant the claim to this caller
         raise HTTPException(409, f"{name} is held by another")
     return {"key": key, "number": answer.attempt, "worker": os.getpid()}
 

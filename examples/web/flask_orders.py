@@ -1,7 +1,9 @@
 """A Flask service that submits its slow work as tasks, using a module-level client.
 
-The client is created and used before gunicorn forks. Each forked worker then reserves its own keys and opens its own
-connections. Run it with `QUORATE_API=10.0.0.1:7101 gunicorn --preload --workers 4 examples.web.flask_orders:app`.
+The client is created and used before gunicorn forks. Each forked worker then reserves its own task IDs and opens its
+own connections.
+
+Run it with `QUORATE_API=10.0.0.1:7101 gunicorn --preload --workers 4 examples.web.flask_orders:app`.
 """
 
 from flask import Flask

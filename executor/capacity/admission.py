@@ -1,13 +1,18 @@
 """Admission control: `Capacity` says how many more tasks the executor could start now.
 
 A node keeps its backlog outside the executor, and asks `Capacity` for the *room* of a handler: the number of its tasks
-to pass on. A task is short, long or *unknown* (not measured yet). Some slots, the *reserve*, are kept for short tasks;
-an unknown task that runs there is a *probe*. `snapshot.py` defines the inputs and the unit of *load*.
+to pass on. The answer is computed from a `Snapshot` of the scheduler, plus the tasks that were offered since.
+
+Tasks run in the slots of a *pool* of worker processes. Each *source* of handlers, such as a plugin or a jar, has its
+own pools. A task is short, long or *unknown* (not measured yet). Some slots, the *reserve*, are kept for short tasks;
+an unknown task that runs there is a *probe*. Occupancy is counted as integer *load*: a long or unknown task has a load
+of one `SLOT`, and a short task a fraction of that, so that several short tasks can be admitted for one slot.
 
 The rules mirror those by which `scheduling/sender.py` gives out slots, so that an admitted task does not wait for long.
-Nothing is computed until the first question, and then only for the handlers that are asked about or have queued tasks.
+Nothing is computed until `room` is called, and then only for the handlers that are asked about or have queued tasks.
 
-Slots and limits count the calls of a batch handler, so its room is a number of whole batches.
+A *batch handler* runs many tasks in one call. Slots and limits count its calls, so its room is a number of whole
+batches.
 """
 
 from __future__ import annotations
@@ -65,13 +70,13 @@ class Capacity:
         total: int = 1 << 30,
     ) -> None:
         self._snapshot, self._find_profile, self._total_room = snapshot, find, total
-        self._uncounted = [*snapshot.queued, *offered]
+        self._uncounted = [*snapshot.queued, *offered]  # ((handler, kind), count) that the counters below omit
         self._profiles: dict[Work, Profile] = {}
         self._pools: dict[Hashable, _PoolUse] = {}
         self._loads: dict[Hashable, int] = {}  # in addition to those of the snapshot
         self._tokens_used: dict[str, int] = {}  # taken from the rate buckets
         self._batched: dict[Work, int] = {}  # tasks in the batches that have been counted
-        self._shared_long = 0  # long tasks for processes that have not started
+        self._shared_long = 0  # long tasks that have not started, in the pools that share one limit
 
     def room(self, handler: str, kind: str = "") -> int:
         """Return how many more tasks of a handler and kind could start now, or within about 25 ms of work.
@@ -150,6 +155,7 @@ class Capacity:
         return self._profile(handler, kind).lane.is_long
 
     def _profile(self, handler: str, kind: str) -> Profile:
+        """Return the cached scheduling properties of a handler and kind, such as its pool, lane and limits."""
         profile = self._profiles.get((handler, kind))
         if profile is None:
             profile = self._profiles[handler, kind] = self._find_profile(handler, kind)
@@ -168,13 +174,16 @@ class Capacity:
         state = pool.state
         occupied = pool.long + pool.unknown
         room = state.long_slots - occupied
+        # Process pools compete for the cores, so one limit on long tasks applies to all of them together.
         if state.is_shared:
             running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
-            # Every source may run one long task. It is admitted last, or it could take a slot promised to another.
+            # A source without a long task may exceed that limit by one. This applies only when no admitted long task
+            # is waiting to start, because the extra task could take its slot.
             guaranteed = int(pool.long == 0 and self._shared_long == 0)
             room = min(room, max(guaranteed, state.long_slots - running - self._shared_long))
         # However much short work there is, one long task runs.
-        left_by_short = max(int(pool.long == 0), state.slots - occupied - (pool.short_load + SLOT // 2) // SLOT)
+        short_slots = (pool.short_load + SLOT // 2) // SLOT  # rounded to the nearest slot
+        left_by_short = max(int(pool.long == 0), state.slots - occupied - short_slots)
         return min(room, left_by_short, state.slots - occupied)
 
     def _unknown_room(self, pool: _PoolUse, work: Work) -> int:
@@ -182,15 +191,20 @@ class Capacity:
         state = pool.state
         occupied = pool.long + pool.unknown
         room = state.long_slots - occupied
-        # A probe is admitted last too, or it could start outside the reserve, in a slot promised to another task.
-        if room <= 0 and occupied == state.long + state.unknown and not self._current_load(work):
-            room = int(pool.unknown - max(0, state.long_slots - pool.long) < state.probes)
+        # A probe is admitted only when all admitted long and unknown tasks have started. Otherwise it could start
+        # outside the reserve, in a slot promised to one of them.
+        have_all_started = occupied == state.long + state.unknown
+        if room <= 0 and have_all_started and not self._current_load(work):
+            running_probes = pool.unknown - max(0, state.long_slots - pool.long)
+            room = int(running_probes < state.probes)
         return min(room, state.slots - occupied)
 
     def _batch_room(self, profile: Profile, calls: int) -> int:
         """Return how many tasks fit into `calls` more batches and into the last one that has been counted."""
         size, counted = profile.batch_size, self._batched.get(profile.work)
         calls = min(calls, max(0, self._total_room - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
+        # If batches were counted, add the free part of the last one. Otherwise subtract the tasks that already wait for
+        # their batch to fill, because they take up part of the first new one.
         last_batch_room = -self._snapshot.gathering.get(profile.work, 0) if counted is None else -counted % size
         return max(0, min(calls * size + last_batch_room, self._total_room))
 
@@ -204,14 +218,17 @@ class Capacity:
         return math.ceil(after / size) - math.ceil(before / size)
 
     def _current_load(self, key: Hashable) -> int:
+        """Return the load of a handler, a `(handler, kind)` or a `(lane,)`, including tasks that have not started."""
         return self._snapshot.loads.get(key, 0) + self._loads.get(key, 0)
 
     def _within_limits(self, profile: Profile, load: int, count: int) -> int:
         """Return how many of `count` tasks the concurrency and rate limits allow."""
         for key, limit in profile.limits:
+            # The load that is still free under the limit, divided by one task's load and rounded up.
             count = min(count, -((self._current_load(key) - limit * SLOT) // load))
+        # A rate limit is a token bucket. One that the snapshot does not list is full, with `burst` tokens.
         if profile.burst is not None:
-            handler = profile.work[0]
+            handler, _ = profile.work
             count = min(count, self._snapshot.tokens.get(handler, profile.burst) - self._tokens_used.get(handler, 0))
         return max(0, count)
 

@@ -1,5 +1,7 @@
 """Computes backpressure for `Executor.room`: how many more tasks a lane wants, based on seconds of queued work.
 
+A *lane* is the executor's queue for tasks of similar cost, and `slots` is the number of them that can run concurrently.
+
 room = Q - queued, where Q = clamp(slots x BUFFER_S / mean, slots, QUEUE_TASKS_MAX). That is just enough to last until
 more tasks can be fetched. A longer queue would hold tasks that another node cannot take and that unfetched tasks cannot
 overtake.
@@ -41,6 +43,7 @@ class LaneMean:
         self._work_s = 0.0
 
     def add(self, tasks: int, mean_s: float) -> None:
+        """Record `tasks` offered tasks that are expected to take `mean_s` each."""
         keep = 0.5 ** (tasks / self.HALF_LIFE_TASKS)
         self._weight = self._weight * keep + tasks
         self._work_s = self._work_s * keep + tasks * mean_s

@@ -7,6 +7,8 @@ would take minutes to reach a thousand concurrent one-second calls. It does not 
 used, because the latency then says nothing about the limit.
 
 A handler that is faster than any network round trip calls no remote service, and gets the maximum limit.
+
+A *window* lasts at least one second, or a tenth of that while the limit is doubling, and contains at least ten runs.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from __future__ import annotations
 LIMIT_FIRST = 16.0
 LIMIT_MIN = 4.0
 LIMIT_MAX = 4_096.0
-LOCAL_S = 0.0001
+LOCAL_S = 0.0001  # a lower mean latency rules out a network round trip
 QUEUE_ALLOWANCE = 4.0  # calls that may queue at the remote service; without them the limit could never rise
 TOLERANCE = 1.5
 SMOOTHING = 0.2
@@ -32,12 +34,13 @@ class Limiter:
         self._value = LIMIT_FIRST
         self._is_slow_start = True
         self._is_local = False
-        self._long_s = 0.0
+        self._long_s = 0.0  # the long-term mean latency
+        # The current window: its start, the total time and number of its runs, and its highest concurrency.
         self._window_start_s: float | None = None
         self._total_s = 0.0
         self._count = 0
         self._peak = 0
-        self._windows = 0
+        self._windows = 0  # number of windows that have gone into `_long_s`
 
     @property
     def limit(self) -> int:
@@ -68,6 +71,8 @@ class Limiter:
         return f"{before} -> {self.limit}: a task timed out"
 
     def _end_window(self, short_s: float, peak: int) -> str | None:
+        """Adjust the limit to a window's mean latency and peak concurrency. Return the reason if it has changed."""
+        # The handler has changed between local work and remote calls.
         if self._is_local != (short_s < LOCAL_S):
             before, self._is_local = self.limit, not self._is_local
             return (
@@ -80,8 +85,8 @@ class Limiter:
             self._long_s = short_s
         gradient = min(1.0, max(0.5, TOLERANCE * self._long_s / short_s))
         self._windows += 1
-        weight = self._windows if self._windows <= FIRST_WINDOWS else LONG_WINDOWS
-        self._long_s += (short_s - self._long_s) / weight
+        averaged_windows = self._windows if self._windows <= FIRST_WINDOWS else LONG_WINDOWS
+        self._long_s += (short_s - self._long_s) / averaged_windows
         if self._long_s > 2 * short_s:
             self._long_s *= 0.95  # recover quickly from a period of high latency
         if peak < self._value / 2:

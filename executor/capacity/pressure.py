@@ -2,6 +2,9 @@
 
 Memory pressure stops the intake of tasks and the addition of slots. CPU pressure closes slots for long tasks, one at a
 time. Both use hysteresis to avoid flapping.
+
+CPU pressure counts only if it also makes the executor's own thread *lag*, that is, run the iterations (*turns*) of its
+main loop late. A closed slot is one that long tasks may not use until it is reopened.
 """
 
 from __future__ import annotations
@@ -9,9 +12,9 @@ from __future__ import annotations
 from collections import deque
 
 MEMORY_SHARE_MAX = 0.8  # of the memory limit
-MEMORY_SHARE_LOW = 0.75
+MEMORY_SHARE_LOW = 0.75  # memory pressure ends at this share
 CPU_PRESSURE_MAX = 40.0  # percentage of time in which a process waited for a core (PSI "some avg10")
-CPU_PRESSURE_LOW = 20.0
+CPU_PRESSURE_LOW = 20.0  # below this, closed slots are gradually reopened
 LAG_S_MAX = 0.02  # p99 lag of the executor's thread, which delays every task
 LAGS_KEPT = 200
 TURN_S = 0.05  # the expected interval between turns of the executor's thread
@@ -27,20 +30,20 @@ class Pressure:
         self.memory_share = 0.0
         self.closed_long_slots = 0
         self._lags_s: deque[float] = deque(maxlen=LAGS_KEPT)
-        self._last_turn_s: float | None = None
-        self._last_lag_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
+        self._last_turn_at_s: float | None = None
+        self._lag_recorded_at_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
         self._calm_since_s: float | None = None
-        self._changed_s = 0.0
+        self._changed_s = 0.0  # when a slot was last closed or reopened
 
     def record_turn(self, now: float, *, is_busy: bool) -> None:
         """Record a turn of the executor's thread. While it is busy, any interval beyond `TURN_S` counts as lag."""
-        if self._last_turn_s is not None and now - self._last_turn_s >= TURN_S:
-            self._lags_s.append(now - self._last_turn_s - TURN_S)
-            self._last_lag_s = now
-        elif now - self._last_lag_s >= TURN_S:
+        if self._last_turn_at_s is not None and now - self._last_turn_at_s >= TURN_S:
+            self._lags_s.append(now - self._last_turn_at_s - TURN_S)
+            self._lag_recorded_at_s = now
+        elif now - self._lag_recorded_at_s >= TURN_S:
             self._lags_s.append(0.0)
-            self._last_lag_s = now
-        self._last_turn_s = now if is_busy else None
+            self._lag_recorded_at_s = now
+        self._last_turn_at_s = now if is_busy else None
 
     @property
     def lag_s(self) -> float:
@@ -61,6 +64,7 @@ class Pressure:
         return changes
 
     def _adjust_long_slots(self, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
+        """Close or reopen at most one slot. `long_slots` is the number that long tasks may currently use."""
         if cpu_pressure >= CPU_PRESSURE_LOW:
             self._calm_since_s = None
         elif self._calm_since_s is None:

@@ -17,8 +17,9 @@ NEW_WEIGHT = 0.5  # weight of the latest window in the arrival rates
 
 def reserve(*, slots: int, short: float, long: float) -> int:
     """Return R for W = `slots`. `short` and `long` are seconds of arriving work per second."""
+    # Subtracting 1e-9 keeps a floating-point error from rounding a whole number up.
     wanted = math.ceil(short + math.sqrt(short) - 1e-9)
-    bound = slots - math.ceil(long / LONG_LOAD_MAX - 1e-9)
+    bound = slots - math.ceil(long / LONG_LOAD_MAX - 1e-9)  # the largest reserve at which long tasks keep up
     return max(1, min(max(math.floor(short), min(wanted, bound)), slots - 1))
 
 
@@ -26,6 +27,7 @@ class Arrivals:
     """Decaying arrival rates of short and long work, in seconds per second, updated every five seconds."""
 
     def __init__(self) -> None:
+        # The seconds of work that have arrived in the current window, and the time at which it started.
         self._short_s = 0.0
         self._long_s = 0.0
         self._since_s: float | None = None

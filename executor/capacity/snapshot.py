@@ -1,5 +1,9 @@
 """The scheduler state from which `Capacity` (`admission.py`) is computed, and the unit in which it counts work.
 
+`Capacity` says how many more tasks the executor could start. Tasks run in *runners* (worker processes), which are
+grouped into *pools*. Each pool keeps some slots, its *reserve*, for short tasks. A handler is *unknown* until enough of
+its runs have been measured, and a *lane* is a class of tasks: short or long, CPU-bound or I/O-bound.
+
 Work is counted as *load*. A task that keeps its slot for a while has a load of one `SLOT`. A short task has less, so
 that a full slot means one running task plus `HORIZON_S` of work behind it. Loads are integers, so their sums never
 drift.
@@ -25,6 +29,7 @@ def short_load(mean_s: float | None) -> int:
     if mean_s is None or mean_s > BUFFERED_S_MAX:
         return SLOT
     cost_s = mean_s + OVERHEAD_S
+    # One slot takes 1 + HORIZON_S / cost_s such tasks: one that runs, and the others behind it.
     return int(SLOT * cost_s / (cost_s + HORIZON_S))
 
 
@@ -63,8 +68,8 @@ class PoolState(NamedTuple):
         long: Number of running long tasks.
         unknown: Number of running tasks of unknown handlers.
         probes: How many tasks of unknown handlers may run in the reserve.
-        lent: Number of tasks that wait for other tasks.
-        is_shared: Its long tasks count toward one limit with those of other sources.
+        lent: Number of running tasks that wait for other tasks, and have lent out their slots meanwhile.
+        is_shared: It is one of the process pools whose long tasks count toward a common limit.
         is_starting: It has no ready runner yet, and `slots` is the number that it will have.
     """
 
@@ -85,7 +90,7 @@ class Snapshot(NamedTuple):
         pools: The pools that are in use.
         loads: Load of the tasks in runners, by handler, `Work` and `(lane,)`. By pool, the load of short tasks only.
         queued: Number of queued tasks for each `Work` that has any.
-        isolated: Each `Work` with queued tasks that must run alone, in another pool than the one in their profile.
+        isolated: Each `Work` with queued tasks that need a process to themselves, outside their profile's pool.
         tokens: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.

@@ -1,7 +1,8 @@
 """The `Check` protocol, and validation of a check's answers and settings.
 
-After a crash between an exactly-once task's effect and its mark, the cluster does not know whether the effect happened.
-The check finds out by querying the target system, such as a database, a directory or a service.
+If a node crashes after an exactly-once task's side effect but before the task is recorded as executed, the cluster does
+not know whether the effect happened. The check finds out by querying the target system, such as a database, a directory
+or a service.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Calls a check and converts its return value or exception to a `CheckResult`.
 
-An exception counts as unknown. `TimeLimitExceeded` and `TaskCancelled` belong to the runner and propagate.
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It answers done, not
+done or unknown.
+
+An exception counts as unknown. `TimeLimitExceeded` and `TaskCancelled` propagate, because the worker handles them.
 """
 
 from __future__ import annotations
@@ -96,4 +99,5 @@ async def _is_coroutine(check: Check) -> bool:
 
 
 async def _awaited(returned: Awaitable[CheckReturn]) -> CheckReturn:
+    """Wrap any awaitable in a coroutine, which `asyncio.run` requires."""
     return await returned

@@ -1,4 +1,9 @@
-"""`checks.async_sql`: the asynchronous version of `checks.sql`."""
+"""`checks.async_sql`: the asynchronous version of `checks.sql`.
+
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. This one inserts the
+task's key (its unique ID) in the same transaction as the handler's writes. The row therefore proves the effect, and its
+primary key keeps a second attempt from committing, which is called *fencing*.
+"""
 
 from __future__ import annotations
 
@@ -86,6 +91,8 @@ class AsyncSqlCheck:
             HandlerError: The connection is in autocommit mode and has no open transaction.
         """
         require_transaction(connection)
+        # SQLite allows one writer, so a second connection would wait for this transaction. Create the table in this
+        # transaction instead, and do so every time, because a rollback undoes it.
         if is_sqlite(connection):
             await connection.execute(self._sql.create)
         elif not self._is_prepared:
@@ -108,7 +115,7 @@ class AsyncSqlCheck:
             await _commit(connection)
         except Exception:  # another process may have just created it, or we may lack the privilege
             await _rollback(connection)
-            await _first_row(connection, self._sql.select(0))
+            await _first_row(connection, self._sql.select(0))  # raises if the table is really missing
             await _rollback(connection)
         self._is_prepared = True
 

@@ -1,4 +1,9 @@
-"""`checks.callback`: a check that calls a user-defined function."""
+"""`checks.callback`: a check that calls a user-defined function.
+
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It is *fencing* if the
+target system rejects a second effect by itself. Any other check is called only after `settle_s`, so that an effect that
+is still in transit can arrive first.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +54,8 @@ class CallbackCheck:
                 f"checks.callback({target!r}): the argument is not callable; pass a function or 'module:function'"
             )
         self.is_fencing = is_fencing
-        self.settle_s = settle_s if settle_s is not None else 0.0 if is_fencing else SETTLE_S
+        default_settle_s = 0.0 if is_fencing else SETTLE_S
+        self.settle_s = default_settle_s if settle_s is None else settle_s
         self._target = target
         self._function: Callable[..., CheckReturn | Awaitable[CheckReturn]] | None = None
         self._wants_context = False

@@ -1,4 +1,9 @@
-"""`checks.email`: a check that searches an IMAP mailbox for the task's Message-ID."""
+"""`checks.email`: a check that searches an IMAP mailbox for the task's Message-ID.
+
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. This one is *observing*
+rather than *fencing*: it can see an email, but cannot prevent a second one. It is therefore called only after
+`settle_s`, when a message that was in transit should have arrived.
+"""
 
 from __future__ import annotations
 
@@ -188,6 +193,7 @@ class EmailCheck:
 
 
 def _message_id(imap: imaplib.IMAP4, uid: str) -> str:
+    """Fetch the Message-ID of the message with this UID, or return an empty string if it has none."""
     for part in _ok_data(imap.uid("FETCH", uid, "(BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])")):
         if isinstance(part, tuple):
             return str(BytesHeaderParser().parsebytes(part[1])["Message-ID"] or "").strip()
@@ -219,6 +225,8 @@ class _DeadlineImap(imaplib.IMAP4):
 
 
 class _DeadlineImapTls(imaplib.IMAP4_SSL):
+    """An IMAP connection over TLS that the deadline can shut down once the handshake is complete."""
+
     def __init__(self, host: str, port: int, tls: ssl.SSLContext, timeout_s: float, deadline: Deadline) -> None:
         self._deadline = deadline
         super().__init__(host, port, ssl_context=tls, timeout=timeout_s)

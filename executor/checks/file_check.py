@@ -1,5 +1,8 @@
 """`checks.file`: a fencing check that is based on one file per task.
 
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It is *fencing* if it
+also keeps a second attempt from repeating the effect.
+
 `write` and `open` write a temporary file, flush it to disk and hard-link it to its final name. The file is therefore
 complete or absent, and the link fails for a second attempt, however late that arrives.
 
@@ -123,6 +126,7 @@ class FileCheck:
             _link(temporary, final)
         finally:
             temporary.unlink(missing_ok=True)
+        # Remove the temporary files that crashed earlier attempts have left behind.
         for attempt in range(max(1, context.attempt - ATTEMPTS_CLEANED_MAX), context.attempt):
             _temporary_path(final, attempt).unlink(missing_ok=True)
 
@@ -146,6 +150,8 @@ class FileCheck:
         """
         final = self.path(context)
         marker = _marker_path(final)
+        # An attempt that has completed has renamed its marker, so a new marker alone does not prove that this attempt
+        # is the first. The final file must be missing too.
         self._create_exclusively(context, marker)
         if final.exists():
             marker.unlink(missing_ok=True)
@@ -259,6 +265,7 @@ def _exists(path: Path) -> bool:
 
 
 def _sync_folder(path: Path) -> None:
+    """Flush the directory that contains `path`, so that a change to its entries survives a power failure."""
     if sys.platform == "win32":  # Windows cannot open a directory, and runs only tests, not nodes
         return
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)

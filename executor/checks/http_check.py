@@ -1,4 +1,8 @@
-"""`checks.http`: a check that asks an HTTP service whether it has processed the task's idempotency key."""
+"""`checks.http`: a check that asks an HTTP service whether it has processed the task's idempotency key.
+
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It answers done, not
+done or unknown.
+"""
 
 from __future__ import annotations
 
@@ -131,6 +135,7 @@ class HttpCheck:
             The answer according to `read` or the status code, or unknown after a connection error or a timeout.
         """
         status_headers = self._headers() if callable(self._headers) else self._headers or {}
+        # Mask each header value in error messages, and also the token by itself in a value like "Bearer TOKEN".
         secrets = [
             *status_headers.values(),
             *(token for value in status_headers.values() for token in value.split()[1:]),
@@ -219,6 +224,7 @@ class _DeadlineHandler(urllib.request.HTTPHandler):
 
 
 def _with_deadline(connection: http.client.HTTPConnection, deadline: Deadline) -> http.client.HTTPConnection:
+    """Make the connection register its socket with the deadline as soon as it has connected."""
     connect = connection.connect
 
     def connect_watched() -> None:

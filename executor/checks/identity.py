@@ -1,4 +1,4 @@
-"""The identifier of a task in external systems, made of a scope and the task's key.
+"""The identifier of a task in external systems, made of a scope (a name for the cluster) and the task's integer key.
 
 It excludes the attempt number, because all attempts share one effect. Keys are unique only within a cluster, so
 clusters that share a database, directory or service need different scopes.

@@ -1,6 +1,8 @@
 """`checks.sql`: a fencing check that inserts the task's key in the same transaction as its effect.
 
-The row and the effect are committed together or not at all, so the row proves the effect. Any DB-API driver works.
+A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. Here, the row and the
+effect are committed together or not at all, so the row proves the effect. *Fencing* means that the database also
+rejects a second attempt, because the key (the task's ID) is unique. Any DB-API driver works.
 """
 
 from __future__ import annotations
@@ -122,7 +124,7 @@ class SqlCheck:
             connection.commit()
         except Exception:  # another process may have just created it, or we may lack the privilege
             connection.rollback()
-            _execute(connection, self._sql.select(0))
+            _execute(connection, self._sql.select(0))  # raises if the table is really missing
             connection.rollback()
         self._is_prepared = True
 

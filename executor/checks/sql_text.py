@@ -1,5 +1,8 @@
 """The SQL statements of `checks.sql`, and driver-independent inspection of connections.
 
+That check inserts a row with the task's key in the handler's own transaction, so that after a crash the row shows
+whether the transaction was committed. A *scope* is a name that separates clusters which share the table.
+
 Every value in a statement is an integer, a validated scope or a validated table name. The statements therefore need no
 placeholders, whose syntax differs between drivers. The driver matters only for detecting autocommit and SQLite, which
 allows a single writer.
@@ -70,7 +73,7 @@ def require_transaction(connection: Any) -> None:
 def commits_itself(connection: Any) -> bool:
     """Return whether no transaction is open and the next statement would not start one."""
     is_in_transaction = getattr(connection, "is_in_transaction", None)
-    if callable(is_in_transaction):
+    if callable(is_in_transaction):  # asyncpg, which never starts a transaction implicitly
         return not is_in_transaction()
     if is_sqlite(connection):
         is_autocommit = (

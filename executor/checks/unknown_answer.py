@@ -1,6 +1,7 @@
 """Converts an error in a check to an unknown answer, with credentials removed from the reason.
 
-Nodes store, display and log the reason, and the error messages of drivers and servers often repeat their input.
+A *check* reports whether a task's side effect has happened: done, not done or unknown. Nodes store, display and log the
+reason for the answer, and the error messages of drivers and servers often repeat their input.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from quorate.executor.task import Answer, CheckResult
 WHY_CHARS_MAX = 300
 _READ_CHARS_MAX = 4_000  # bounds the text that the patterns below are run on
 _MASK = "***"
-_USER_INFO = re.compile(r"(?<=://)[^/\s]+(?=@)")
+_USER_INFO = re.compile(r"(?<=://)[^/\s]+(?=@)")  # the user and password in a URL
+# Matches text like `password=x` or `Authorization: Bearer x`. Group 1 is the name, and group 2 the value.
 _SECRET_ASSIGNMENT = re.compile(
     r"(?i)((?:password|passwd|pwd|secret|token|api[_-]?key|authorization)\w*\W{0,2}[=:]\s*)"
     r"((?:bearer|basic)\s+\S+|'[^']*'|\"[^\"]*\"|[^\s&;,'\"]+)"
@@ -23,10 +25,12 @@ _SECRET_ASSIGNMENT = re.compile(
 
 def without_secrets(text: str, secrets: Iterable[str] = ()) -> str:
     """Mask `secrets`, credentials in URLs and the values of secret-like names, and truncate the text."""
+    # Longest first, so that a secret that contains another one is masked completely.
     for secret in sorted({each for each in secrets if each}, key=len, reverse=True):
         for form in (secret, quote(secret, safe=""), quote_plus(secret)):
             text = text.replace(form, _MASK)
     text = _SECRET_ASSIGNMENT.sub(rf"\1{_MASK}", _USER_INFO.sub(_MASK, text[:_READ_CHARS_MAX]))
+    # Replace lone surrogates, which cannot be stored as UTF-8, and put the text on one line.
     return " ".join(text.encode("utf-8", "replace").decode().split())[:WHY_CHARS_MAX]
 
 

@@ -51,15 +51,16 @@ def from_fields(cls: type[T], values: object) -> T:
 
 
 def _from_plain(cls: Any, value: Any) -> Any:
+    """Convert a plain value to the annotated type `cls`, or raise `TypeError` or `ValueError` if it does not fit."""
     origin, parts = get_origin(cls), get_args(cls)
-    if origin is None:
+    if origin is None:  # a class without type parameters
         if is_dataclass(cls):
             return from_fields(cls, value)  # type: ignore[arg-type]
         if issubclass(cls, Enum):
             return cls(value)
         if type(value) is cls or (cls is float and type(value) is int):
             return value
-    elif origin is tuple and parts[-1] is not Ellipsis:
+    elif origin is tuple and parts[-1] is not Ellipsis:  # a fixed-length tuple
         return tuple(_from_plain(part, each) for part, each in zip(parts, value, strict=True))
     elif origin in (tuple, Sequence):
         return tuple(_from_plain(parts[0], each) for each in value)
@@ -68,6 +69,7 @@ def _from_plain(cls: Any, value: Any) -> Any:
     elif origin is not type:  # a union
         if value is None and type(None) in parts:
             return None
+        # Use the first member that can be serialized, which excludes None and `type[...]`.
         for part in parts:
             if part is not type(None) and get_origin(part) is not type:
                 return _from_plain(part, value)

@@ -6,6 +6,10 @@ int keys, aware datetime (`time_zones.py` keeps its zone), date, Decimal and UUI
 pydantic model. Any other type raises a PayloadError that names the type and its path within the value.
 
 A handler whose return value cannot be encoded has still had its effect, so `encode_lost` provides a placeholder.
+
+An argument is *typed* if it contained a dataclass or pydantic model, which is sent as a plain map. The payload lists
+these arguments by position or name, so that the worker can rebuild them. That list and the time zone names form an
+optional prefix, which starts with `MARKER` and is called `zones` in the code.
 """
 
 from __future__ import annotations
@@ -75,6 +79,7 @@ def _check_types(value: object, path: str, depth: int) -> None:
 
 
 def _to_ext(zones: list[str], value: object) -> msgpack.ExtType:
+    """Encode a value as a msgpack extension type. For a datetime, also append its zone's name to `zones`."""
     if isinstance(value, datetime):
         zones.append(zone_name(value))
         return msgpack.ExtType(_EXT_DATETIME, value.isoformat().encode())
@@ -104,6 +109,7 @@ def _from_ext(code: int, data: bytes) -> object:
 
 
 def _from_ext_with_zone(zones: Iterator[str], code: int, data: bytes) -> object:
+    """Decode an extension type. Each datetime takes the next name from `zones`."""
     value = _from_ext(code, data)
     return in_zone(value, next(zones, "")) if isinstance(value, datetime) else value
 
@@ -220,6 +226,7 @@ def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> by
     Raises:
         PayloadError: An argument contains an unsupported type or is nested too deeply, or the arguments are too large.
     """
+    # Most calls contain only supported types, and are encoded as they are. Others are converted below.
     call = [list(args), dict(kwargs)]
     try:
         _check_types(call, "arguments", 0)
@@ -230,6 +237,7 @@ def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> by
     typed: list[int | str] = []
 
     def plain(position_or_name: int | str, value: object) -> object:
+        """Convert one argument, and add it to `typed` if it contained a model."""
         if not contains_model(value):
             return equal_value(value)
         typed.append(position_or_name)
@@ -263,7 +271,8 @@ def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
     Raises:
         PayloadError: The data is not valid encoded arguments, is too large, or names an unknown time zone.
     """
-    return decode_call(data)[:2]
+    args, kwargs, _ = decode_call(data)
+    return args, kwargs
 
 
 def decode_call(data: bytes) -> tuple[list[Any], dict[str, Any], Collection[int | str]]:

@@ -50,6 +50,7 @@ def _key(name: object) -> object:
 
 
 def _convert_with(value: object, convert_item: Callable[[Any, int], object], depth: int) -> object:
+    """Convert a container's items with `convert_item`, and a subclass or numpy scalar to its built-in type."""
     if depth > DEPTH_MAX:
         return value
     if isinstance(value, Mapping):

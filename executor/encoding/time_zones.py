@@ -10,9 +10,9 @@ The list covers the datetimes in the order of their appearance, with "" for a fi
 0xC1, and a payload without zones has no prefix. Code that passes a payload to another language or release must call
 `split_zones` first.
 
-The list of a call may end with `{"typed": [position or name, ...]}`: the arguments in which the caller passed a
-dataclass or a pydantic model. They travel here for the same reason, so that every other reader sees ordinary maps. The
-list is still called `zones`, because that is its name in stored records and in the gRPC messages.
+If the payload holds a call's arguments, the list may end with `{"typed": [position or name, ...]}`: the arguments in
+which the caller passed a dataclass or a pydantic model. This entry is in the prefix too, so that other readers see
+ordinary maps. The whole list is called `zones`, because that is its name in stored records and in the gRPC messages.
 """
 
 from __future__ import annotations
@@ -51,6 +51,7 @@ def join_zones(data: bytes, zones: bytes) -> bytes:
 
 def encode_zones(names: Sequence[str], typed: Sequence[int | str] = ()) -> bytes:
     """Encode the `zone_name` of each datetime in a payload, and the positions and names of its typed arguments."""
+    # Consecutive datetimes in the same zone share one [name, count] entry.
     entries: list[object] = [[name, len(list(run))] for name, run in groupby(names)] if any(names) else []
     if typed:
         entries.append({TYPED: typed})

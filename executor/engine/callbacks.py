@@ -14,10 +14,17 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Callbacks:
-    """Callbacks that run on the owner thread and must not block.
+    """Callbacks that run on the thread of the executor's main loop, and must not block.
 
-    If `done` is set, it receives the seqs of tasks that returned `None` and printed nothing, and `outcomes` does not.
-    `run_times` is called just before `done`, with `(seq, seconds)` for those that took at least a millisecond.
+    A *seq* is the number by which the caller identifies a task that it has offered.
+
+    Attributes:
+        outcomes: Receives the outcomes of tasks.
+        done: If set, it receives the seqs of tasks that returned `None` and printed nothing, and `outcomes` does not.
+        run_times: Called just before `done`, with `(seq, seconds)` for those tasks that took at least a millisecond.
+        labels: Receives changes to how handlers are classified: short or long, and CPU-bound or I/O-bound.
+        progress: Receives the progress reports of running handlers.
+        capacity: Called when the executor may be able to start more tasks than before.
     """
 
     outcomes: Callable[[list[Outcome]], None]

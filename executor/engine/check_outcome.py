@@ -1,4 +1,7 @@
-"""Converts the outcome of running a check to its answer: whether a task's effect has already happened (core).
+"""Converts the outcome of running a check to its answer: whether a task's effect has already happened.
+
+The executor runs a handler's check like a task, so the run ends with an ordinary `Outcome`. If it succeeds, its result
+is an encoded `[answer, reason]`.
 
 A check that did not return a valid answer yields UNKNOWN with a reason. Error messages and tracebacks of checks are
 dropped, because database drivers often put passwords in them.
@@ -32,6 +35,7 @@ def _decode_answer(result: bytes | None) -> CheckResult | None:
 
 
 def _why_unknown(outcome: Outcome, name: str, declared: Handler | None) -> str:
+    """Explain why the check of handler `name` gave no valid answer."""
     match outcome.status:
         case Status.DONE:
             return f"the check of {name!r} returned an answer that cannot be decoded"
@@ -51,4 +55,5 @@ def _why_unknown(outcome: Outcome, name: str, declared: Handler | None) -> str:
             return f"no check is loaded for handler {name!r}"
         case Status.DIED | Status.LOST:
             text = outcome.error or f"the process that ran the check of {name!r} exited"
+            # The message names the check by its internal handler name, so reword that part.
             return text.replace(repr(check_name(name)), f"the check of {name!r}")

@@ -1,7 +1,8 @@
-"""The table of available handlers, checks and submitted functions (core).
+"""The executor's table of everything that it can run: handlers, checks and submitted functions.
 
-Handlers are added when a runner declares them, and functions when they are submitted. A check is registered as a
-separate handler with its own name.
+Handlers are added when a *runner* (a worker process) reports that it has loaded their *source*, such as a module or a
+jar. A *submitted function* is a plain function that was passed to `Executor.submit`. A handler's *check*, which finds
+out whether a task's side effect has happened, is registered as a separate handler with its own name.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ class HandlerTable:
 
     Attributes:
         handlers: The handlers that tasks may name. This is `Executor.handlers`, which other threads read.
+        checks: The checks, by their own names.
         callable: The handlers and their checks.
         functions: For each submitted function, the name, module and file from which a runner imports it.
     """
@@ -37,6 +39,7 @@ class HandlerTable:
         self.functions: dict[str, tuple[str, str, str | None]] = {}
 
     def declare(self, declared: Iterable[Handler]) -> None:
+        """Add or replace handlers, together with their checks."""
         for handler in declared:
             self.handlers[handler.name] = self.callable[handler.name] = handler
             check = handler.check_handler()

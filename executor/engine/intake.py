@@ -5,6 +5,9 @@ only this inbox.
 
 The intake also answers backpressure queries without waiting for that thread. A lane's *room*, the number of tasks that
 it still wants, is the owner thread's latest figure minus all tasks offered since, so it is never overstated.
+
+A *lane* is a queue for tasks of similar cost. `capacity` answers the same question per handler, from the owner thread's
+latest `Snapshot` of the scheduler. An offer is *unaccounted* until the published figures include it.
 """
 
 from __future__ import annotations
@@ -31,14 +34,14 @@ ANSWER_S = 10.0  # one turn of the owner thread takes milliseconds
 WAIT_SLICES = 20  # the timeout is split into this many waits, so that a suspended machine uses up only one
 
 _WORK = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
-_CLOSED = Snapshot()
+_CLOSED = Snapshot()  # an empty snapshot, which admits no tasks
 
 T = TypeVar("T")
 Item = Sequence[Task] | Callable[[], None]
 
 
 class CheckRequests(tuple[Task, ...]):
-    """Tasks whose checks are to be called instead of their handlers."""
+    """Tasks to check instead of run. A handler's check reports whether a task's side effect has happened."""
 
 
 class Intake:
@@ -54,12 +57,14 @@ class Intake:
         self._rooms: Mapping[Lane, int] = {}
         self._unaccounted = 0  # tasks offered since the rooms were last computed
         self._snapshot = _CLOSED
-        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()  # per unaccounted offer: total, and by kind
+        # For each unaccounted offer, oldest first: its number of tasks, and that number by (handler, kind).
+        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()
         self.is_open = False
         self._is_signaled = False
         self._owner: threading.Thread | None = None
 
     def open(self, owner: threading.Thread) -> None:
+        """Start accepting tasks and commands for the thread `owner`."""
         with self._changed:
             self._owner, self.is_open = owner, True
 
@@ -92,6 +97,7 @@ class Intake:
                 self._put(tasks)
 
     def _put(self, tasks: Sequence[Task]) -> None:
+        """Queue and count an offer, and wake the owner thread. The caller holds the lock."""
         self.held += len(tasks)
         self._unaccounted += len(tasks)
         counts = [(_WORK(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_WORK, tasks)).items())
@@ -179,6 +185,7 @@ class Intake:
         with self._changed:
             self._rooms, self._snapshot = rooms, snapshot
             self._unaccounted -= accepted
+            # Drop the oldest offers, whose sizes add up to `accepted`.
             while self._offers and self._offers[0][0] <= accepted:
                 accepted -= self._offers.popleft()[0]
             self.held -= ended

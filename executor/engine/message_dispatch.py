@@ -1,6 +1,9 @@
 """Routes each message from a runner (a worker process or remote worker) to the component that handles it.
 
 `runners/messages.py` has already validated each message, so any exception here is a bug in the executor.
+
+A task is *abandoned* if its thread or coroutine could not be stopped and keeps running. If it has a *lease*, a
+time-limited right to run on this node, it must certainly stop before it can run elsewhere, so its runner is retired.
 """
 
 from __future__ import annotations
@@ -30,42 +33,48 @@ WHY_RETIRED = "a task with a lease did not stop, and killing its process is the 
 
 
 class MessageDispatch:
-    """Dispatches runner messages. `progress` collects progress reports until the owner thread passes them on."""
+    """Dispatches runner messages. `progress` collects progress reports until the executor's main loop takes them."""
 
     def __init__(self, scheduler: Scheduler, outcomes: OutcomeTracker, sources: SourceChanges) -> None:
         self.progress: list[Progress] = []
         self._scheduler, self._outcomes, self._sources = scheduler, outcomes, sources
 
     def receive(self, runner: Runner, message: RunnerMessage, now: float) -> None:
-        number = runner.number
+        """Handle one message. The `number` and `numbers` in a message identify tasks."""
+        runner_number = runner.number
         match message:
-            case TasksDone(numbers=numbers, samples=samples):
-                self._outcomes.done(number, numbers, samples, now)
-            case TasksEnded(rows=rows):
-                self._outcomes.ended(number, rows, now)
+            case TasksDone(numbers=numbers, samples=samples):  # they returned None and printed nothing
+                self._outcomes.done(runner_number, numbers, samples, now)
+            case TasksEnded(rows=rows):  # any other outcome
+                self._outcomes.ended(runner_number, rows, now)
             case Heartbeat():
                 runner.rss_bytes = message.rss_bytes
                 self._scheduler.heartbeat(
-                    number, message.rss_bytes, message.probe_s, now, stuck=message.stuck, abandoned=message.abandoned
+                    runner_number,
+                    message.rss_bytes,
+                    message.probe_s,
+                    now,
+                    stuck=message.stuck,
+                    abandoned=message.abandoned,
                 )
             case TasksAbandoned(rows=rows):
-                if self._outcomes.abandoned(number, rows, now):
-                    self._scheduler.retire(number, WHY_RETIRED, now)
+                if self._outcomes.abandoned(runner_number, rows, now):
+                    self._scheduler.retire(runner_number, WHY_RETIRED, now)
             case AbandonedStopped(numbers=numbers):
-                self._outcomes.abandoned_stopped(number, numbers)
-            case TasksRecalled(numbers=numbers):
-                self._outcomes.recalled(number, numbers, now)
+                self._outcomes.abandoned_stopped(runner_number, numbers)
+            case TasksRecalled(numbers=numbers):  # the runner gave them back without starting them
+                self._outcomes.recalled(runner_number, numbers, now)
             case TaskProgress():
                 task = self._scheduler.task(message.number)
                 if task is not None:
                     progress = Progress(task.seq, task.key, message.done, message.total, message.note)
                     self.progress.append(progress)
-            case TaskWaits():
-                self._scheduler.set_waiting(number, message.number, waits=message.waits)
+            case TaskWaits():  # a task has started or stopped waiting for other tasks
+                self._scheduler.set_waiting(runner_number, message.number, waits=message.waits)
             case WorkerReady(handlers=handlers):
                 self._sources.loaded(runner.source, handlers, now)
                 runner.is_ready = True
-                self._scheduler.ready(number, now)
+                self._scheduler.ready(runner_number, now)
             case WorkerFailed(why=why):
                 runner.refusal = why
             case _:

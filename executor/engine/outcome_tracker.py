@@ -1,14 +1,17 @@
-"""Produces exactly one outcome per accepted task, from the reports and exits of runners (core).
+"""Produces exactly one outcome per accepted task, from the reports and exits of runners.
 
-A task is identified by the caller's `seq` and, while it is in a runner, by the scheduler's `number`. `runner` is a
-runner's number.
+A *runner* is a worker process or remote worker, and its *source* is the code that it has loaded, such as a plugin. A
+task is identified by the caller's `seq` and, while it is in a runner, by the scheduler's `number`. Parameters named
+`runner` hold a runner's ID. To *recall* a task is to ask its runner to give it back if it has not started. The status
+RETURNED means that a task never started.
 
 The scheduler releases each task from its runner only once, so duplicate and late results are ignored. A cancelled task
 gets its actual outcome: if it finished first, it is done. Outcomes are recorded before statistics are updated, so that
 a bug in the statistics cannot lose an outcome.
 
-The outcome of a leased task guarantees that its code has stopped, so that the task can run elsewhere. If a runner
-abandons a thread or coroutine of such a task, the outcome is held back until that code stops or the runner exits.
+Some tasks run under a *lease*, a time-limited right to run on this node. The outcome of such a task guarantees that its
+code has stopped, so that the task can run elsewhere. If a runner cannot stop its thread or coroutine and *abandons* it,
+the outcome is held back until that code stops or the runner exits.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ _NOT_STARTED = (Status.RETURNED, Status.EXPIRED)
 
 # The hot path builds a plain "done" outcome without the named tuple's constructor (0.1 us instead of 0.3).
 _new_tuple = tuple.__new__
-_DONE_FIELDS = Outcome(0, 0, Status.DONE)[2:]
+_DONE_FIELDS = Outcome(0, 0, Status.DONE)[2:]  # all fields after `seq` and `key`
 _SEQ = itemgetter(Task._fields.index("seq"))
 _HANDLER_KIND = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
 
@@ -59,7 +62,7 @@ class Death(NamedTuple):
 
 
 class OutcomeTracker:
-    """Collects outcomes until the owner thread takes them.
+    """Collects outcomes until the executor's main loop takes them.
 
     With `separate_done`, tasks that returned `None` and printed nothing are reported separately, by seq only.
 
@@ -68,7 +71,7 @@ class OutcomeTracker:
         is_stopping: Tasks that have not started end as RETURNED instead of being requeued.
         reports: Recent runs by source, from which `SourceVersions` decides whether to roll back a new version.
         is_watching: `reports` includes successful runs as well as failed ones.
-        deaths: Deaths that have not yet been sent to another worker. The oldest are dropped beyond `DEATHS_MAX`.
+        deaths: Deaths still to be sent to a live worker for its `on_failure` hooks. The last `DEATHS_MAX` are kept.
         run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `RUN_TIME_MIN_S`.
     """
 
@@ -88,7 +91,7 @@ class OutcomeTracker:
         # Number of a task that is being taken back -> its runner, and its status if it has not started.
         self._taken_back: dict[int, tuple[int, Status]] = {}
         self._kill_at_s: dict[int, float] = {}  # task number -> time at which its runner is killed
-        self._displaced: dict[int, Task] = {}  # by seq
+        self._displaced: dict[int, Task] = {}  # by seq; see `displaced`
         self._held_back: dict[int, dict[int, Outcome]] = {}  # runner -> task number -> outcome
 
     def end(self, task: Task, status: Status, error: str | None = None) -> None:
@@ -108,7 +111,7 @@ class OutcomeTracker:
             self.end(task, Status.RETURNED)
 
     def expect_check(self, seq: int, handler: str, declared: Handler | None) -> None:
-        """Record that the task `seq` is a call of the check of `handler`."""
+        """Record that `seq` calls the check of `handler`, which answers whether a task's effect has happened."""
         self._checks[seq] = handler, declared
 
     def take(self) -> tuple[list[Outcome], list[int]]:
@@ -152,7 +155,7 @@ class OutcomeTracker:
         return queued, sent
 
     def hold(self, lease: int, now: float) -> None:
-        """End queued tasks as RETURNED if they need a lease other than `lease`."""
+        """Switch to a new lease: queued tasks that need any other lease end as RETURNED."""
         for task in self._scheduler.backlog.withdraw(lambda task: task.lease not in (0, lease), now):
             self.end(task, Status.RETURNED)
 
@@ -166,14 +169,20 @@ class OutcomeTracker:
     def _untrack(self, number: int) -> Status | None:
         """Stop tracking a task that is being taken back, and return its `unstarted_status`, or else `None`."""
         self._kill_at_s.pop(number, None)
-        return self._taken_back.pop(number, (0, None))[1]
+        _, unstarted_status = self._taken_back.pop(number, (0, None))
+        return unstarted_status
 
     # Reports from runners.
 
     def done(self, runner: int, numbers: Sequence[int], samples: Sequence[Sequence[Any]], now: float) -> None:
-        """Record tasks that returned `None` and printed nothing. Each sample row starts with its task's number."""
-        found = self._scheduler.ended(runner, numbers, now)
+        """Record tasks that returned `None` and printed nothing.
+
+        `samples` covers only the runs that were measured. Each row is a task number followed by the fields of a
+        `Sample`.
+        """
+        found = self._scheduler.ended(runner, numbers, now)  # None for a task that has already ended
         tasks = [task for task in found if task is not None]
+        # Report only seqs if possible. While a check is pending, `take` needs whole outcomes to convert.
         if self._reports_done_separately and not self._checks:
             self._done += map(_SEQ, tasks)
             for number, wall_s, *_ in samples:
@@ -184,6 +193,7 @@ class OutcomeTracker:
         if self.is_watching:
             self._report_runs(runner, {task.handler for task in tasks}, ())
         self.counts[Status.DONE] += len(tasks)
+        # Update the statistics, with a shortcut for tasks that all have the same handler and kind.
         kinds = set(map(_HANDLER_KIND, tasks))
         if len(kinds) == 1:
             ((handler, kind),) = kinds
@@ -204,14 +214,17 @@ class OutcomeTracker:
     def _done_outcomes(
         tasks: Sequence[Task], numbers: Sequence[int], samples: Sequence[Sequence[Any]]
     ) -> list[Outcome]:
+        """Build a DONE outcome for each task, with its run times if it was measured."""
+        # Indexes are faster than attributes: 0 is `seq` and 1 is `key`.
         outcomes = [_new_tuple(Outcome, (task[0], task[1], *_DONE_FIELDS)) for task in tasks]
-        if len(tasks) == len(numbers):
+        if len(tasks) == len(numbers):  # otherwise the positions in the two lists do not correspond
             for number, wall_s, cpu_s, *_ in samples:
                 index = _index_of(numbers, number)
                 outcomes[index] = outcomes[index]._replace(wall_s=wall_s, cpu_s=cpu_s)
         return outcomes
 
     def ended(self, runner: int, rows: Sequence[ResultRow], now: float) -> None:
+        """Record tasks that ended with a result, printed output, an error or any status other than DONE."""
         self._record_results(runner, rows, now, is_abandoned=False)
 
     def abandoned(self, runner: int, rows: Sequence[ResultRow], now: float) -> bool:
@@ -219,7 +232,10 @@ class OutcomeTracker:
         return self._record_results(runner, rows, now, is_abandoned=True)
 
     def _record_results(self, runner: int, rows: Sequence[ResultRow], now: float, *, is_abandoned: bool) -> bool:
-        """Record result rows, and return whether any outcome is held back."""
+        """Record result rows, and return whether any outcome is held back.
+
+        A row is `(number, status, result, error, traceback, sample, output, fault)`.
+        """
         tasks = self._scheduler.ended(runner, [row[0] for row in rows], now)
         counts: Counter[HandlerKind] = Counter()
         timed_out: Counter[HandlerKind] = Counter()
@@ -232,6 +248,7 @@ class OutcomeTracker:
                 continue
             number, sample = row[0], row[5]
             outcome = _outcome_from_row(task, row)
+            # Collect statistics for the tasks that ran.
             if outcome.status not in _NOT_STARTED:
                 counts[task.handler, task.kind] += 1
                 timed_out[task.handler, task.kind] += outcome.status is Status.TIMED_OUT
@@ -242,6 +259,7 @@ class OutcomeTracker:
                     stopped[task.handler] += 1
                 if sample:
                     samples.append((task, sample))
+            # Hold the outcome back or record it. A task that was taken back unstarted gets the requested status.
             if is_abandoned and task.lease:
                 is_any_held = True
                 self._held_back.setdefault(runner, {})[number] = outcome
@@ -251,6 +269,7 @@ class OutcomeTracker:
                 outcome = outcome._replace(status=unstarted_status)
             self._add(outcome)
         if failed or self.is_watching:
+            # A batch handler runs many tasks in one call, so the failure of a whole call is one failed run.
             runs = failed[:1] if is_batch_failure else failed
             self._report_runs(runner, {handler for handler, _ in counts} - set(failed), runs)
         self._tally(counts, Counter(failed), stopped)
@@ -277,6 +296,7 @@ class OutcomeTracker:
                 self._add(outcome)
 
     def _report_runs(self, runner: int, succeeded: Collection[str], failed: Collection[str]) -> None:
+        """Add to `reports` the names of handlers that succeeded or failed in this runner."""
         source = self._scheduler.source(runner)
         if source is not None:
             self.reports.append(RunReport(source, succeeded, failed))
@@ -334,10 +354,10 @@ class OutcomeTracker:
         """
         self.recalled(runner, [number for number, status in statuses if status is Status.RETURNED], now)
         started = [(number, status) for number, status in statuses if status is not Status.RETURNED]
-        fatal = next((entry for entry in started if entry[1] in _DEATHS), None)
-        if fatal is not None and len(started) > 1 and self._scheduler.runs_batch_handler(runner):
+        fatal_status = next((status for _, status in started if status in _DEATHS), None)
+        if fatal_status is not None and len(started) > 1 and self._scheduler.runs_batch_handler(runner):
             why = f"{name} ended ({how})" if killed is None else killed.why
-            self._batch_died(runner, [number for number, _ in started], fatal[1], why, now)
+            self._batch_died(runner, [number for number, _ in started], fatal_status, why, now)
             return
         for number, status in started:
             (task,) = self._scheduler.ended(runner, [number], now)
@@ -359,6 +379,7 @@ class OutcomeTracker:
             source = self._scheduler.source(runner)
             if source is not None and status in _DEATHS:
                 self.deaths.append(Death(source, task, status, text))
+        # The exit has also stopped any abandoned code.
         self.abandoned_stopped(runner, tuple(self._held_back.get(runner, ())))
         self._held_back.pop(runner, None)
 
@@ -366,6 +387,7 @@ class OutcomeTracker:
         """End the tasks of a batch handler's call that took its process down. This counts as one failed run."""
         ended = zip(numbers, self._scheduler.ended(runner, numbers, now), strict=True)
         tasks = {number: task for number, task in ended if task is not None}
+        # A template for every task's outcome, marked as the failure of the whole batch.
         failed = as_shared(Outcome(0, 0, status, error=why), len(tasks))
         for number, task in tasks.items():
             fault = failed.fault if self._untrack(number) is None else None  # a cancelled task must not be repeated

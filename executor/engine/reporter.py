@@ -1,6 +1,8 @@
 """Reports what happened in each turn of the executor's main loop to the program that uses the executor.
 
-The new capacity is published through the intake first, so that a callback that offers more tasks already sees it.
+The new capacity is first published through the *intake*, the inbox that other threads use to offer tasks, so that a
+callback that offers more tasks already sees it. It has two parts: `rooms`, the number of tasks that each queue still
+wants, and a snapshot of the scheduler. A *label* classifies a handler as short or long, and CPU-bound or I/O-bound.
 """
 
 from __future__ import annotations
@@ -18,10 +20,10 @@ log = logging.getLogger(__name__)
 
 
 class Reporter:
-    """Passes on capacity, outcomes, label changes and progress. Used by the owner thread only.
+    """Passes on capacity, outcomes, label changes and progress. Used only by the thread of the main loop.
 
     Attributes:
-        accepted: Number of tasks that the owner thread has taken from the intake since the last report.
+        accepted: Number of tasks that the main loop has taken from the intake since the last report.
     """
 
     def __init__(
@@ -40,9 +42,10 @@ class Reporter:
     def report(self, *, is_last: bool = False) -> None:
         """Publish the state and call the callbacks. After the `is_last` report, the executor has no capacity."""
         rooms = {} if is_last else self._scheduler.rooms()
-        earlier, self._snapshot = self._snapshot, Snapshot() if is_last else self._scheduler.snapshot()
+        earlier = self._snapshot
+        self._snapshot = Snapshot() if is_last else self._scheduler.snapshot()
         accepted, self.accepted = self.accepted, 0
-        outcomes, done = self._outcomes.take()
+        outcomes, done = self._outcomes.take()  # `done` has only the IDs of tasks that succeeded without a result
         self._intake.account(rooms, accepted=accepted, ended=len(outcomes) + len(done), snapshot=self._snapshot)
         progress, self._dispatch.progress = self._dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []

@@ -1,6 +1,9 @@
 """The requests that the executor's main loop sends to its runners: task batches, control and failure reports.
 
 The scheduler decides what to send (`pools/instructions.py`), and these functions make the calls on the `Runner`.
+
+A *runner* is a worker process or remote worker. Its *source* is the code that it loaded at startup, such as a plugin.
+Functions that are passed to `Executor.submit` belong to no such code, so a runner loads each on first use.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ def send_batch(runner: Runner, batch: Send, table: HandlerTable, outcomes: Outco
     try:
         runner.send(batch.first, batch.tasks)
     except UNSENDABLE:
+        # The tasks of a batch are numbered consecutively from `first`.
         for number, task in enumerate(batch.tasks, batch.first):
             try:
                 runner.send(number, [task])

@@ -1,4 +1,8 @@
-"""Applies the loading, replacing and unloading of handler sources to the handler table, queues and runners (core).
+"""Applies the loading, replacing and unloading of handler sources to the handler table, queues and runners.
+
+A *source* is a unit of handler code, such as a set of modules, a plugin or a jar, and has its own *runners* (worker
+processes). A new version starts on *trial*: its handlers are *unproven* until they have succeeded once, and it is
+rolled back if one keeps failing.
 
 `SourceVersions` decides which versions and handlers are active, and this module updates the rest of the executor. A
 queue moves to the source that now provides its handler. Queued tasks of a removed handler end as UNKNOWN_HANDLER,
@@ -20,14 +24,15 @@ from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.submission import SubmittedFunction
 from quorate.executor.task import Status
 
-SWEEP_S = 0.05
+SWEEP_S = 0.05  # interval between searches for queued tasks of removed handlers
 
 
 class SourceChanges:
-    """Applies changes of sources. Used by the owner thread only.
+    """Applies changes of sources. Used only by the thread of the executor's main loop.
 
-    `guarantee` is the default for handlers that declare none. Handlers that load after the executor `is_up` are
-    validated against it here. The program that starts the executor validates the earlier ones.
+    `guarantee` is the delivery guarantee for handlers that declare none. `is_up` returns whether the executor has
+    finished starting. Handlers that load after that are validated against the guarantee here. The program that starts
+    the executor validates the earlier ones.
     """
 
     def __init__(
@@ -48,17 +53,18 @@ class SourceChanges:
         self._swept_at_s = 0.0
 
     def add(self, source: Source, now: float, *, trial: bool = True) -> None:
-        """Add a source, or a new version of a source, which is rolled back only if it has a `trial`."""
+        """Add a source, or a new version of a source. Without `trial`, failing runs do not roll the version back."""
         if self._versions.add(source, trial=trial):
             self._scheduler.add(source)
             self._synchronize(now)
 
     def add_function(self, function: SubmittedFunction, now: float) -> None:
-        """Add a submitted function that is not a loaded handler."""
+        """Add a function that was passed to `Executor.submit` and is not a loaded handler."""
         self._table.add_function(function, self._versions.for_functions)
         self._synchronize(now)
 
     def disable(self, name: str, now: float) -> bool:
+        """Unload a source. Return `False` if it is unknown or already disabled."""
         was_enabled = self._versions.disable(name)
         self._synchronize(now)
         return was_enabled
@@ -72,7 +78,7 @@ class SourceChanges:
         """Record that a runner has loaded a source. Reject it if a handler cannot meet the default guarantee."""
         try:
             for handler in declared if self._is_up() else ():
-                handler.promises(default=self._guarantee)
+                handler.promises(default=self._guarantee)  # raises if the handler would be exactly-once without a check
         except HandlerError as error:
             why = f"the default guarantee is '{self._guarantee}', but {error}"
             self._versions.failed(source, why)
@@ -81,6 +87,7 @@ class SourceChanges:
         self._synchronize(now)
 
     def failed(self, source: Source, why: str, now: float) -> None:
+        """Record that a runner could not start or could not load the source."""
         self._versions.failed(source, why)
         self._synchronize(now)
 
@@ -88,6 +95,7 @@ class SourceChanges:
         """Pass recent successes and failures to `SourceVersions`, and apply its decisions. Called in every turn."""
         if self._removed and now - self._swept_at_s >= SWEEP_S:
             self._end_orphaned_tasks(now)
+        # `is_watching` is set during a trial, and while any handler's latest run has failed.
         if not (self._outcomes.reports or self._outcomes.is_watching):
             return
         reports, self._outcomes.reports = self._outcomes.reports, []
@@ -106,13 +114,14 @@ class SourceChanges:
 
     def _synchronize(self, now: float) -> None:
         """Update the handler table, the queues and the runners to match the active versions."""
+        # Submitted functions need a Python source to run in, so add an empty one if there is none.
         function_source = self._versions.for_functions
         if self._table.functions and self._versions.add(function_source):
             self._scheduler.add(function_source)
         self._removed.update(self._table.replace_all(self._versions.active_handlers(), function_source))
         self._removed -= self._table.callable.keys()
         self._unproven = self._versions.unproven()
-        self._scheduler.settle(now, self._unproven)
+        self._scheduler.settle(now, self._unproven)  # moves each queue to the source that now has its handler
         self._end_orphaned_tasks(now)
         obsolete, self._versions.obsolete = self._versions.obsolete, []
         for source in obsolete:

@@ -1,4 +1,4 @@
-"""Tracks the versions of each handler source, such as a plugin or a jar, and decides which one is active (core).
+"""Tracks the versions of each handler source, such as a plugin or a jar, and decides which one is active.
 
 A source with an existing name is a new version. It loads while the old version keeps running, and takes over when its
 first runner is ready. It is then *on trial*: the old version is kept idle until each handler that both versions have
@@ -7,6 +7,9 @@ failing, the source is rolled back. A version that cannot be loaded never takes 
 added without a trial replaces the old one as soon as it is ready.
 
 If two sources declare the same handler name, the source that was added first wins.
+
+A *runner* is a worker process that has loaded one version of a source. This module only decides; its caller starts and
+stops the runners.
 """
 
 from __future__ import annotations
@@ -111,6 +114,7 @@ class SourceVersions:
         if source == entry.incoming or (source == entry.current and entry.state is not SourceState.DISABLED):
             return False
         entry.newest, entry.has_trial = source.version, trial
+        # A working version stays current while the new one loads. Any other version is replaced immediately.
         if entry.state in (SourceState.READY, SourceState.ON_TRIAL):
             self._retire(entry.incoming)
             entry.incoming = source
@@ -137,6 +141,7 @@ class SourceVersions:
         """
         if name not in self._entries or self.is_disabled(name):
             return
+        # Precedence is the order of the dict, so removing the entry and inserting it again moves it last.
         entry = self._entries.pop(name)
         provided = {handler.name for other in self._entries.values() for handler in other.declared}
         if all(handler.name in provided for handler in entry.declared):
@@ -197,6 +202,7 @@ class SourceVersions:
                 return
 
     def tick(self, now: float) -> None:
+        """End the trials that have lasted for `TRIAL_S`."""
         for entry in self._entries.values():
             if entry.previous is not None and now >= entry.trial_ends_s:
                 self._end_trial(entry)
@@ -226,7 +232,7 @@ class SourceVersions:
 
     @property
     def for_functions(self) -> Source:
-        """The source whose runners run submitted functions."""
+        """The source that runs the functions passed to `Executor.submit`: the first Python source, or an empty one."""
         entries = self._entries.values()
         usable = (entry.current for entry in entries if entry.state is not SourceState.DISABLED)
         return next((source for source in usable if source.kind is Kind.PYTHON), PLAIN)
@@ -256,6 +262,7 @@ class SourceVersions:
     # State changes.
 
     def _take_over(self, entry: _SourceEntry, handlers: tuple[Handler, ...], now: float) -> None:
+        """Make the incoming version, which declares `handlers`, the current one, and start its trial."""
         assert entry.incoming is not None
         if entry.previous is None:
             entry.previous, entry.previous_declared = entry.current, entry.declared
@@ -277,6 +284,7 @@ class SourceVersions:
         entry.unproven.clear()
 
     def _roll_back(self, entry: _SourceEntry, name: str) -> None:
+        """Return to the previous version, because the handler `name` keeps failing in the current one."""
         assert entry.previous is not None
         rejected = entry.current
         self._retire(rejected)
@@ -294,6 +302,7 @@ class SourceVersions:
             self.obsolete.append(source)
 
     def _report_error(self, entry: _SourceEntry, why: str) -> None:
+        """Record the source's latest error, and queue it for the log unless it is a repetition."""
         if entry.why != why:
             entry.why = why
             self.errors.append(f"handlers of {entry.current.name}: {why}")

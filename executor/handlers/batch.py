@@ -1,4 +1,4 @@
-"""The `batch` option of a handler (core).
+"""The `batch` option of a handler.
 
 When a whole batch fails, its cause is unknown. Its tasks are therefore retried in smaller batches and then alone, so
 that the failure ends up being counted only against a task that fails by itself.
@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from quorate.executor.errors import HandlerError
 from quorate.executor.retries import SHARED_MAX
 
-SIZE_MAX = 1_000  # each running task needs a row in its worker's slot table
+SIZE_MAX = 1_000  # a worker tracks its running tasks in a shared-memory table of 1,024 rows
 WAIT_S_MAX = 60.0
-ANY_PARAMETERS = "*args, **kwargs"  # the signature that submits are checked against
+ANY_PARAMETERS = "*args, **kwargs"  # the signature that a batch handler reports, so that any submit is accepted
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +48,11 @@ class Batch:
 
 
 def size_after(batch: Batch, lost_attempts: int) -> int:
-    """Return the size of the largest batch for a task with this many attempts that ended without its own outcome."""
+    """Return the size of the largest batch that a task may join.
+
+    `lost_attempts` counts its attempts that ended without an outcome of its own, such as those in a failed batch. After
+    one, the size drops to its square root. After `SHARED_MAX` (two), the task runs alone.
+    """
     if lost_attempts >= SHARED_MAX:
         return 1
     return math.isqrt(batch.size) if lost_attempts > 0 else batch.size

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 
 class DeclaredFunction(NamedTuple):
-    """A function that is declared as a handler. `parameters` has the format of `parameters.py`."""
+    """A function that is declared as a handler. `parameters` is its signature as text, like `"to, subject="`."""
 
     function: Callable[..., Any]
     name: str
@@ -15,10 +15,12 @@ class DeclaredFunction(NamedTuple):
     module: str
 
 
-_declared: dict[int, DeclaredFunction] = {}  # by id, as some callables are unhashable; each entry keeps its id alive
+# Keyed by `id`, because some callables are unhashable. Each entry references its function, so the id is never reused.
+_declared: dict[int, DeclaredFunction] = {}
 
 
 def note_function(function: Callable[..., Any], name: str, parameters: str | None, module: str = "") -> None:
+    """Record that `function` is declared as the handler `name`."""
     _declared[id(function)] = DeclaredFunction(function, name, parameters, module)
 
 

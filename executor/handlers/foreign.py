@@ -15,7 +15,10 @@ from quorate.executor.encoding.payload import Encoded
 
 
 class ForeignTask(Protocol):
-    """A task as passed to a foreign handler. `fields` are those of `executor.Task`; `trace` is `Context.trace`."""
+    """A task as passed to a foreign handler.
+
+    `fields` is the task as a tuple, in the field order of `executor.Task`. `trace` is its W3C `traceparent`.
+    """
 
     @property
     def fields(self) -> Sequence[Any]: ...
@@ -34,7 +37,8 @@ class ForeignCalls:
     """The functions that interrupt a foreign handler and call its check.
 
     `interrupt` asks the handler on the thread with the given ident to stop. Any thread may call it, and it does not
-    block. `check`, if there is one, takes the same arguments as the handler and returns the encoded answer and reason.
+    block. `check`, if there is one, reports whether a task's side effect has already happened. It takes the same
+    arguments as the handler and returns the encoded `[answer, reason]`.
     """
 
     interrupt: Callable[[int], None]
@@ -42,7 +46,14 @@ class ForeignCalls:
 
 
 class ForeignError(Exception):
-    """A foreign handler's error. `classes` names its type and base types, and `trace` is its stack trace."""
+    """A foreign handler's error.
+
+    Attributes:
+        trace: Its stack trace.
+        classes: The names of its type and base types.
+        after_s: The retry delay that the handler requested, if any.
+        is_final: The failure is permanent, so the task must not be retried.
+    """
 
     def __init__(
         self,

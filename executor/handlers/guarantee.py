@@ -1,7 +1,8 @@
 """Delivery guarantees, and the settings of the check that an exactly-once handler needs.
 
-The check is user code and stays in the worker. The node knows only when to call it and its time limit. The executor
-runs it as a separate handler, named `check of NAME`, so that it is measured and scheduled independently.
+After a crash, the *check* reports whether a task's side effect has happened. It is user code and stays in the worker.
+The node knows only its settings, such as when to call it. The executor runs it as a separate handler, named
+`check of NAME`, so that it is measured and scheduled independently.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class CheckTerms:
     Attributes:
         when: When the check is called.
         is_fencing: Whether the target system rejects a duplicate effect. See `quorate.checks.Check`.
-        settle_s: Seconds to wait for a late effect before an observing check is called.
+        settle_s: Seconds to wait for a late effect before a check that is not fencing is called.
         timeout_s: Time limit for one call of the check, in seconds.
         is_async: Whether the check is a coroutine function.
     """

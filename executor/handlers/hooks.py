@@ -110,6 +110,7 @@ def stop_hooks() -> Sequence[Callable[[], Any]]:
 
 
 def _add(hooks: dict[str, Any], decorator: str, function: Callable[..., Any]) -> None:
+    """Register a hook under its qualified name, so that reloading its module replaces it instead of adding a copy."""
     if not callable(function):
         raise HandlerError(f"@{decorator} must decorate a function, but {function!r} cannot be called")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):

@@ -86,10 +86,10 @@ class _Connection(asyncio.Protocol):
         self._body_bytes_max = body_bytes_max
         self._parser = httptools.HttpResponseParser(self)
         self._response: asyncio.Future[HttpResponse] | None = None
-        self._status = self._head_bytes = 0
+        self._status = self._head_bytes = 0  # the status stays 0 until all headers have arrived
         self._headers: dict[str, str] = {}
         self._body = bytearray()
-        self._ends_with_connection = False
+        self._ends_with_connection = False  # the body has no stated length, so it ends when the server closes
 
     @property
     def is_open(self) -> bool:

@@ -134,6 +134,7 @@ class HttpService:
         ]
         if authorization:
             head.append(f"Authorization: {authorization}")
+        # A space in the URL would add a fourth part to the request line, `POST path HTTP/1.1`.
         if not all(line.isascii() and line.isprintable() for line in head) or head[0].count(" ") != 2:
             raise HandlerError(
                 "the URL and the authorization value must be printable ASCII; in the URL, write a space as %20 and "
@@ -197,7 +198,9 @@ def seconds_of(retry_after: str, now_s: float) -> float | None:
 def _encode_body(args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
     if args and kwargs:
         raise ServiceRefused("an HTTP service takes either keyword arguments or positional arguments, not both")
-    value = kwargs if kwargs or not args else args[0] if len(args) == 1 else args
+    value: object = kwargs
+    if args:
+        value = args[0] if len(args) == 1 else args
     try:
         return json.dumps(value, default=_json_default, allow_nan=False).encode()
     except (TypeError, ValueError) as error:
@@ -213,6 +216,7 @@ def _json_default(value: object) -> str:
 
 
 def _decode_body(content_type: str, body: bytes) -> Any:
+    """Return the task's result: parsed JSON, text or raw bytes, depending on the content type."""
     if not body:
         return None
     kind = content_type.partition(";")[0].strip().lower()

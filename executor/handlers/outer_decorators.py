@@ -37,6 +37,7 @@ class RunnableHandlers(Mapping[str, RegisteredHandler]):
 
 
 def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
+    """Return the handler with its function replaced by the outermost wrapper, if it has one."""
     inner = declared.function
     outer = _bound_to_name_of(inner)
     if outer is inner or not callable(outer) or not _wraps(outer, inner):
@@ -55,6 +56,7 @@ def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
 
 
 def _bound_to_name_of(function: object) -> object:
+    """Return the object that the function's qualified name now refers to in its module, or `None`."""
     found: object = sys.modules.get(getattr(function, "__module__", None) or "")
     for part in getattr(function, "__qualname__", "").split("."):
         found = getattr(found, part, None)
@@ -68,7 +70,7 @@ def _wraps(outer: object, inner: object) -> bool:
         referenced = {id(each): each for one in layer for each in _referenced_by(one) if callable(each)}
         if id(inner) in referenced:
             return True
-        layer = [each for number, each in referenced.items() if number not in seen and not inspect.isclass(each)]
+        layer = [each for each_id, each in referenced.items() if each_id not in seen and not inspect.isclass(each)]
         seen |= referenced.keys()
     return False
 

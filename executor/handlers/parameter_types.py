@@ -21,7 +21,11 @@ _NAMED = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 
 
 class ParameterTypes:
-    """The annotations of one handler. A check uses those of the handler that it checks."""
+    """The annotations of one handler.
+
+    A handler's check, which reports whether a task's effect has happened, receives the same arguments. It therefore
+    uses the annotations of its handler (`registered.checked`).
+    """
 
     def __init__(self, registered: RegisteredHandler) -> None:
         registered = registered.checked or registered
@@ -29,6 +33,7 @@ class ParameterTypes:
         self._module = registered.declaration.module or getattr(registered.function, "__module__", None) or ""
         signature = None if registered.declaration.batch else registered.signature  # a batch handler takes a list
         declared = () if signature is None else signature.parameters.values()
+        # With `@handler`, the worker supplies `context`. In any other function it is an ordinary parameter.
         self._parameters = [one for one in declared if not (registered.is_declared and one.name == "context")]
         self._positional = [one for one in self._parameters if one.kind in _POSITIONAL]
         self._named = {one.name: one for one in self._parameters if one.kind in _NAMED}
@@ -70,7 +75,9 @@ class ParameterTypes:
         return ""
 
     def _converted(self, path: str, value: object, parameter: Parameter, had_model: bool) -> Any:
+        """Return one argument, converted if necessary. `path` names it in error messages."""
         if parameter.annotation is not Parameter.empty and (had_model or self.converts_all):
+            # A submitted model was encoded by field name. Other data, such as JSON, may use pydantic's aliases.
             return convert_at(path, value, self._annotation(parameter), by_alias=not had_model)
         if had_model:
             raise PayloadError(
@@ -80,6 +87,7 @@ class ParameterTypes:
         return value
 
     def _annotation(self, parameter: Parameter) -> Any:
+        """Return the parameter's evaluated annotation, which is cached. Raises `PayloadError` if it is invalid."""
         if parameter.name not in self._annotations:
             try:
                 self._annotations[parameter.name] = with_default(

@@ -65,6 +65,7 @@ def takes_by_name(parameters: str | None, name: str) -> bool:
 
 
 def _format(parameters: Iterable[inspect.Parameter]) -> str:
+    """Write parameters as text, with the `/` and `*` separators of Python's syntax and `=` for a default."""
     tokens: list[str] = []
     previous_kind: Any = inspect.Parameter.POSITIONAL_OR_KEYWORD
     for parameter in parameters:
@@ -95,9 +96,11 @@ def _parse(text: str) -> inspect.Signature | None:
                 kind = inspect.Parameter.KEYWORD_ONLY
             else:
                 name = token.lstrip("*")
-                own_kind = _KINDS.get(token[: len(token) - len(name)], kind)
+                stars = token[: len(token) - len(name)]
+                own_kind = _KINDS.get(stars, kind)
                 default = None if name.endswith("=") else inspect.Parameter.empty
                 parameters.append(inspect.Parameter(name.removesuffix("="), own_kind, default=default))
+                # Parameters after `*args` are keyword-only.
                 kind = inspect.Parameter.KEYWORD_ONLY if own_kind is inspect.Parameter.VAR_POSITIONAL else kind
         return inspect.Signature(parameters)
     except ValueError:

@@ -1,4 +1,8 @@
-"""`@handler`, and the handlers declared so far in this process."""
+"""`@handler`, and the handlers declared so far in this process.
+
+The decorator validates its options and stores them as a `Handler` declaration, next to the function. A worker imports
+the user's modules, and then reports these declarations to its node.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +39,8 @@ class RegisteredHandler:
         wants_context: Whether the function has a parameter named `context`.
         is_declared: `False` for a function that was submitted without `@handler`. Its caller may pass its own value
             for `context`.
-        check: The handler's check, if it has one.
-        foreign: Set if the handler is not written in Python.
+        check: The callable that reports whether a task's side effect has happened, if the handler has one.
+        foreign: For a handler that is not written in Python, the functions that interrupt it and call its check.
         converts_all: Whether plain arguments are converted to their annotated types too.
         checked: For a check, the handler that it belongs to.
     """
@@ -133,8 +137,8 @@ def handler(
         check_when: `"recovery"` calls the check only if an earlier attempt may have run. `"always"` calls it before
             every run.
         check_timeout_s: Time limit for one call of the check, in seconds.
-        settle_s: Seconds to wait for a late side effect before an observing check is called. Defaults to the check's
-            own value.
+        settle_s: Seconds to wait for a late side effect before calling a check that cannot prevent duplicates (an
+            observing check). Defaults to the check's own value.
         timeout_s: Time limit for one run, in seconds. At the limit, `TimeLimitExceeded` is raised in the handler, and
             five seconds later its process is killed. By default there is no limit.
         version: Version string that is reported to the node.

@@ -1,6 +1,7 @@
 """Sources of handlers. A *source* is the code that a runner loads at startup, and the only code that it can run.
 
-An executor can have many sources, such as Python modules, a version of a plugin, a jar or a C library.
+A *runner* is a worker process, which the *fork server*, a small helper process, starts for the node. An executor can
+have many sources, such as Python modules, a version of a plugin, a jar or a C library.
 
 - Only runners load a source, so user code cannot harm the node or the fork server. Those know only the `Source` value,
   and the node learns of its handlers from a runner's first message.
@@ -10,9 +11,9 @@ An executor can have many sources, such as Python modules, a version of a plugin
 - A source that fails to load is reported with the reason, and does not affect the others.
 
 To add a kind of source, add a member to `Kind` and a case to `worker_process/loading.py`. The loader runs in a fresh
-worker process, and returns `RegisteredHandler` objects or raises `HandlerLoadError`. Import its libraries in that case,
-so that other runners do not pay for them. The runner provides timeouts, measurements, output capture, leases and
-retries. Set `form` if the code needs a particular type of runner.
+worker process, and returns `RegisteredHandler` objects or raises `HandlerLoadError`. Import its libraries inside that
+`case`, so that other runners do not pay for them. The runner provides timeouts, measurements, output capture, leases
+and retries. Set `form` if the code needs a particular type of runner: a process, threads or an event loop.
 
 The executor does not load a remote source or start its runners. Remote workers open and close their own connections
 (`Scheduler.arrived`). Workers with the same handlers share a source, so its name and version must identify those

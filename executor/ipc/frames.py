@@ -13,7 +13,8 @@ import msgpack
 
 from quorate.executor.errors import FrameError
 
-PROTOCOL = 5  # version of the messages; the fork server may have been started from newer files than its node
+# The version of the messages. After an upgrade on disk, workers may run newer code than their node.
+PROTOCOL = 5
 RECEIVE_BYTES = 262_144
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 _LENGTH = struct.Struct(">I")
@@ -56,6 +57,7 @@ class FrameReader:
 
     @staticmethod
     def _body_length(data: bytes | bytearray, start: int) -> int:
+        """Return the body length of the frame at `start`, or 0 if its length prefix is incomplete."""
         if len(data) - start < _LENGTH.size:
             return 0
         length: int = _LENGTH.unpack_from(data, start)[0]

@@ -1,13 +1,15 @@
 """Shared memory that holds a runner's running tasks and the node's current lease.
 
 The runner is a worker process. The table survives its death, so the node can tell which task was running and count the
-failed attempt against it. A task that has been claimed may run only while the node's lease is valid. The lease stays
-readable while the node is suspended, so the runner knows when to stop.
+failed attempt against it. A task that the node has claimed, so that no other node runs it, may run only under the
+node's *lease*: a numbered permission that expires unless the node renews it. The lease stays readable while the node is
+suspended, so the runner knows when to stop.
 
-There is one row per slot, with a task number, start time and lease. A process that runs one task at a time uses only
-row 0, and a call of a batch handler uses a row for each task. The runner writes the rows, and the node reads them. In
-the header, the runner writes the last number that it started, and the node writes the lease and its expiry. Each cell
-is 8 aligned bytes and is written atomically.
+There is one row per *slot*, the capacity to run one task. It holds the task's number (the node numbers tasks in the
+order in which it sends them), start time and lease. A process that runs one task at a time uses only row 0, and a call
+of a batch handler uses a row for each task. The runner writes the rows, and the node reads them. In the header, the
+runner writes the last number that it started, and the node writes the lease and its expiry. Each cell is 8 aligned
+bytes and is written atomically.
 
 The order of writes matters. The start time is written before the number, so a reader may see an old number with a newer
 start, but never overestimates a run time. A new lease is written as expiry 0, lease, expiry, and a reader checks the
@@ -34,12 +36,13 @@ class SlotTable:
     Attributes:
         numbers: The task number in each slot, or 0 if the slot is unused or its task has ended.
         starts: The monotonic start time in each slot, or 0.0 if its task has ended.
-        leases: The lease under which code runs in each slot, including an abandoned thread, or 0 for none.
+        leases: The lease under which code runs in each slot, even in a thread that could not be stopped, or 0.
     """
 
     def __init__(self, memory: mmap.mmap) -> None:
         self._memory = memory
         view = memoryview(memory)
+        # Two views of the same header cells: as integers, and as floats for the expiry.
         self._header = view[:_HEADER_BYTES].cast("Q")
         self._times = view[:_HEADER_BYTES].cast("d")
         starts_at, leases_at = _HEADER_BYTES + _COLUMN_BYTES, _HEADER_BYTES + 2 * _COLUMN_BYTES

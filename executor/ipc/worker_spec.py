@@ -1,4 +1,7 @@
-"""The startup parameters of a worker process, which the fork server builds from the node's request."""
+"""The startup parameters of a worker process, which the fork server builds from the node's request.
+
+The *fork server* is a helper process that forks the node's workers.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,13 @@ class WorkerSpec:
     """The startup parameters of one worker process.
 
     Attributes:
+        number: The ID that the node has given to this worker.
+        form: How it runs tasks: one at a time, in threads or in an event loop.
         slots: Number of tasks that may run concurrently.
-        source: The source of handlers to load.
+        source: The handler code to load, such as Python modules or jars.
         data_fd: Socket to the node for tasks.
         control_fd: Socket to the node for control messages.
-        slots_fd: The shared slot table.
+        slots_fd: Shared memory in which the worker records its running tasks for the node.
         log: Format of task output in the node's log, or `None` to omit it.
     """
 

@@ -1,15 +1,17 @@
-"""Classifies one handler and kind as CPU-bound or I/O-bound, and as short or long (core).
+"""Classifies one handler and kind as CPU-bound or I/O-bound, and as short or long.
 
-The result is the handler's *label*, which selects its lane. The *cutoff* is the highest p95 run time that counts as
-short, and an *overrun* is a run that takes more than twice the cutoff.
+The result is a *label*, which selects the queue (*lane*) for the tasks. A *kind* is a named subset of a handler's
+tasks. The *cutoff* is the highest p95 run time that counts as short, and an *overrun* is a run that takes more than
+twice the cutoff. A *sample* is the measurement of one run, and a coroutine's *step* is the time between two awaits.
 
 A label starts as provisional. It is *settled* after 50 samples, or after 10 samples that total 10 s or represent 100
 runs. Three overruns also settle it as long. It then changes with hysteresis: to long immediately, to short only after
-minutes, and between CPU and I/O only after three windows agree. A wrong "short" delays other tasks, whereas a wrong
-"long" delays only the handler's own.
+minutes, and between CPU and I/O only after three 30 s windows agree. A wrong "short" delays other tasks, whereas a
+wrong "long" delays only the handler's own.
 
 The ratio of CPU time to wall time alone would mislead: next to a busy thread in the same process, pure computation
-shows 0.3 and native code 0.05. A coroutine counts as I/O-bound until it blocks its event loop.
+shows 0.3 and native code 0.05. CPU time is therefore compared with the time spent blocked. A coroutine counts as
+I/O-bound until it blocks its event loop.
 """
 
 from __future__ import annotations
@@ -61,6 +63,9 @@ class Classifier:
     Attributes:
         blocks_loop: The handler is a coroutine that blocks its event loop, and must run in a process instead.
         overran_recently: A run has recently overrun, so tasks are sent one at a time.
+        is_resource_settled: The choice between CPU and I/O (`resource`) is no longer provisional.
+        is_settled: The choice between short and long (`is_long`) is no longer provisional.
+        why: The reason for the latest decision, which is shown to operators.
     """
 
     def __init__(self, *, is_async: bool, now: float) -> None:
@@ -74,12 +79,12 @@ class Classifier:
         self.blocks_loop = False
         self.why = "nothing measured yet"
         self._run_number = 0  # counts measured runs and unfinished overruns
-        self._overruns: deque[int] = deque(maxlen=OVERRUNS)
-        self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)
+        self._overruns: deque[int] = deque(maxlen=OVERRUNS)  # the run numbers of the latest overruns
+        self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)  # the same for runs that blocked the loop
         self._quick_runs, self._quick_runs_wanted = 0, QUICK_RUNS
         self._overran_at_s = 0.0
         self._overrun_count = 0
-        self._calm_since_s: float | None = None
+        self._calm_since_s: float | None = None  # since when a long handler has looked short
         self._calm_start_counts = (0, 0)  # sample and overrun counts at the start of the calm period
         self._disagreeing_windows = 0
         self._window_start_s = now
@@ -92,6 +97,7 @@ class Classifier:
         if not samples:
             self.statistics.runs += runs
             return False
+        # A sample above this limit is a new overrun, or the end of one that was recorded while unfinished.
         limit_s = min(2 * cutoff_s, self.statistics.shortest_unfinished_s)
         long_runs = slow_steps = 0
         for sample in samples:
@@ -141,6 +147,7 @@ class Classifier:
         return self.is_long_under_each([cutoff_s])[0]
 
     def is_long_under_each(self, cutoffs_s: Sequence[float]) -> tuple[bool, ...]:
+        """Return the result of `is_long_under` for each of the cutoffs."""
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
         tail_s = statistics.quantile_s(1 - OVERRUN_SHARE) if statistics.weight >= OVERRUNS_AMONG else 0.0
@@ -149,6 +156,10 @@ class Classifier:
     # Classification.
 
     def _classify(self, cutoff_s: float, long_runs: bool) -> bool:
+        """Update the label after new runs, and return whether it has changed.
+
+        `long_runs` says whether any of those runs may be an overrun.
+        """
         before = self._classification()
         statistics = self.statistics
         has_enough_samples = statistics.samples >= SETTLED_SAMPLES or (
@@ -173,6 +184,7 @@ class Classifier:
         return (self.resource, self.is_resource_settled, self.is_long, self.is_settled, self.blocks_loop)
 
     def _classify_provisional(self, cutoff_s: float, has_enough_samples: bool) -> None:
+        """Settle the choice between short and long if there is enough evidence, or else update the guess."""
         if self._check_overruns(cutoff_s):
             self.is_settled = True
         elif has_enough_samples:
@@ -202,7 +214,9 @@ class Classifier:
     def _set_long(self, to_long: bool, why: str) -> None:
         """Change between short and long. A change to long discards the samples from before the overruns."""
         if to_long and not self.is_long and len(self._overruns) == OVERRUNS:
-            self.statistics.restart(self._run_number - self._overruns[0] + 1 - self.statistics.unfinished_overruns)
+            runs_since_first_overrun = self._run_number - self._overruns[0] + 1
+            # Unfinished overruns have a run number, but no sample yet.
+            self.statistics.restart(runs_since_first_overrun - self.statistics.unfinished_overruns)
         self.is_long = to_long
         self.why = why
         self._calm_since_s = None
@@ -218,8 +232,9 @@ class Classifier:
             self._calm_since_s = now
             self._calm_start_counts = (statistics.samples, self._overrun_count)
         calm_s = now - self._calm_since_s
-        samples = statistics.samples - self._calm_start_counts[0]
-        overruns = self._overrun_count - self._calm_start_counts[1]
+        samples_before, overruns_before = self._calm_start_counts
+        samples = statistics.samples - samples_before
+        overruns = self._overrun_count - overruns_before
         if calm_s < CALM_S or samples < CALM_SAMPLES:
             return
         if overruns < CALM_SHARE * samples:
@@ -230,14 +245,15 @@ class Classifier:
     def _close_window(self, now: float) -> None:
         """Classify the latest window as CPU-bound or I/O-bound, and adopt that once enough windows agree."""
         statistics = self.statistics
-        samples, exact, cpu_s, blocked_s = self._window_start_totals
-        count = statistics.samples - samples
+        samples_before, exact_before, cpu_before_s, blocked_before_s = self._window_start_totals
+        count = statistics.samples - samples_before
         if count < WINDOW_SAMPLES:
             return  # the window stays open until it has enough samples
-        cpu_s = (statistics.cpu_total_s - cpu_s) / count
-        blocked_s = (statistics.blocked_total_s - blocked_s) / count
+        cpu_s = (statistics.cpu_total_s - cpu_before_s) / count
+        blocked_s = (statistics.blocked_total_s - blocked_before_s) / count
         observed = resource_of(cpu_s, blocked_s)
-        if observed is Resource.IO and (statistics.exact_samples - exact) * 2 < count:
+        # A sample is exact if no other task in its process affected it. I/O needs half of the samples to be exact.
+        if observed is Resource.IO and (statistics.exact_samples - exact_before) * 2 < count:
             observed = self.resource  # the blocked time may have been spent waiting for another thread
         self._disagreeing_windows = self._disagreeing_windows + 1 if observed is not self.resource else 0
         self._window_start_s = now
@@ -253,6 +269,7 @@ class Classifier:
             self.why = f"consistent over {WINDOWS} windows of {WINDOW_S:g} s: {_describe_costs(cpu_s, blocked_s)}"
 
     def _record_overruns(self, samples: Sequence[Sample], limit_s: float, now: float) -> None:
+        """Note each sample above `limit_s` as an overrun, unless it was already noted while it was unfinished."""
         for index, sample in enumerate(samples):
             if not self.statistics.end_overrun(sample.wall_s) and sample.wall_s > limit_s:
                 self._note_overrun(self._run_number - len(samples) + index + 1, now)
@@ -264,6 +281,7 @@ class Classifier:
         self.overran_recently = True
 
     def _record_slow_steps(self, samples: Sequence[Sample]) -> None:
+        """Note the runs that blocked the event loop, and set `blocks_loop` if two of them are close together."""
         for index, sample in enumerate(samples):
             if sample.step_s > STEP_S:
                 self._slow_steps.append(self._run_number - len(samples) + index + 1)

@@ -1,5 +1,8 @@
 """Chooses the cutoff between short and long tasks from the current workload.
 
+Handlers whose p95 run time is above the cutoff are *long*. Short and long tasks wait in separate queues (*lanes*), and
+some of the worker slots, the *reserve*, are kept for short tasks. A `step` is an index into `CUTOFFS_S`.
+
 A low cutoff sends many tasks to the few slots for long work, and a high one makes short tasks wait behind longer ones.
 For each candidate, the delay in both lanes is estimated with Sakasegawa's formula for k servers and the
 Pollaczek-Khinchine factor for variable run times. The goal is the lowest mean *slowdown*, which is a task's delay
@@ -24,7 +27,7 @@ SLOWDOWN_MIN = 0.05  # below this, tasks hardly wait and there is nothing to gai
 class Load:
     """The workload of one handler and kind.
 
-    `is_long` has one entry for each of `CUTOFFS_S`. The entries are all equal if the lane is declared.
+    `is_long` says whether it would be long under each of `CUTOFFS_S`. All entries are equal if it declares its lane.
     """
 
     runs_per_s: float
@@ -40,8 +43,9 @@ def delay_s(loads: Sequence[Load], slots: int) -> float:
         return 0.0
     if slots < 1 or work >= slots:
         return math.inf
-    rho = work / slots
+    rho = work / slots  # utilization
     squares = sum(load.runs_per_s * load.mean_square_s2 for load in loads)
+    # Sakasegawa's wait in units of the mean run time. It is then scaled by E[S^2] / (2 E[S]) for run times S.
     queue = math.pow(rho, math.sqrt(2 * (slots + 1)) - 1) / (slots * (1 - rho))
     return queue * squares / (2 * work)
 
@@ -95,4 +99,5 @@ def next_cutoff(loads: Sequence[Load], cutoff_s: float, slots: int) -> tuple[flo
 
 
 def _towards(step: int, other: int) -> int:
+    """Return the step next to `step` in the direction of `other`, or `step` if they are equal."""
     return step + (other > step) - (other < step)

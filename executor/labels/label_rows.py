@@ -1,5 +1,8 @@
 """A bounded table of the (handler, kind) pairs that are measured separately.
 
+A *kind* is a name that the submitter gives to a subset of a handler's tasks. Each row's `Classifier` learns whether
+those tasks are short or long, and CPU-bound or I/O-bound.
+
 Once a handler has `KINDS_MAX` kinds, a new kind replaces one that has been idle for `IDLE_S`. If none is idle, the new
 kind shares the row of the tasks that have no kind.
 """
@@ -22,9 +25,15 @@ HandlerKind = tuple[str, str]  # handler, kind
 
 @dataclass(slots=True)
 class LabelRow:
-    """The measurements of one handler and kind. `reported` is the lane and form that were last reported for it.
+    """The measurements of one handler and kind.
 
-    `runs_per_s` was last updated when it had `runs_counted` runs.
+    Attributes:
+        reported: The lane (queue) and form (type of worker) that were last reported to the scheduler.
+        observed_s: The time of the latest measurement.
+        estimate_s: The expected run time, or `None` if nothing has been measured.
+        runs_per_s: A moving average of the rate of runs.
+        runs_counted: The total number of runs when `runs_per_s` was last updated.
+        is_warned: It has been logged that the measurements contradict the handler's declared lane.
     """
 
     classifier: Classifier
@@ -41,7 +50,7 @@ class LabelRows:
 
     def __init__(self) -> None:
         self._rows: dict[HandlerKind, LabelRow] = {}
-        self._kinds: dict[str, int] = {}
+        self._kinds: dict[str, int] = {}  # handler -> number of its rows that have a kind
         self._next_search_s: dict[str, float] = {}  # for each handler at its limit: when to look for an idle row again
 
     def find(self, handler: str, kind: str) -> LabelRow | None:
@@ -56,6 +65,7 @@ class LabelRows:
         return handler in self._next_search_s and (handler, kind) not in self._rows
 
     def own(self, handler: str, kind: str) -> LabelRow | None:
+        """Return the kind's own row if it has one. Unlike `find`, never return the shared row."""
         return self._rows.get((handler, kind))
 
     def key(self, handler: str, kind: str) -> HandlerKind:
@@ -93,8 +103,11 @@ class LabelRows:
             return False
         self._next_search_s[handler] = now + EVICTION_SEARCH_S
         own = [(row.observed_s, kind) for (name, kind), row in self._rows.items() if name == handler and kind]
-        if not own or now - min(own)[0] < IDLE_S:
+        if not own:
             return False
-        del self._rows[handler, min(own)[1]]
+        observed_s, idlest_kind = min(own)
+        if now - observed_s < IDLE_S:
+            return False
+        del self._rows[handler, idlest_kind]
         self._kinds[handler] -= 1
         return True

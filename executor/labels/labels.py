@@ -1,6 +1,11 @@
-"""Determines the lane, the type of runner (`Form`) and the batch size for each handler and kind (core).
+"""Determines the lane, the type of runner (`Form`) and the batch size for each handler and kind.
 
 The scheduler reports run times here. `classifier.py` turns them into a *label*: short or long, CPU-bound or I/O-bound.
+A label is *provisional* at first, and *settled* after enough runs. Each of the four combinations has its own queue, a
+*lane*. A *kind* is a named subset of a handler's tasks, and each handler and kind has a *row* of measurements. A
+*runner* is a worker process, which runs one task at a time, or many in threads or in an event loop.
+
+A *batch* is a group of tasks that is sent to a runner together. A *batch handler* also runs them in a single call.
 
 The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
 other nodes (`set_peer_labels`), a provisional local label, or the default. The default is io-short for
@@ -119,13 +124,13 @@ class Labels:
             return 1
         declared = self._handlers.get(handler)
         if declared is not None and declared.batch is not None:
-            return 1  # its queue forms the batches, and they are never brief
+            return 1  # a batch handler's queue chooses the size of each call itself
         recycle_after = None if declared is None else declared.recycle_after
         tasks_max = BATCH_TASKS_MAX if recycle_after is None else min(BATCH_TASKS_MAX, recycle_after // 2)
         return max(1, min(tasks_max, int(BATCH_S / max(mean_s, 1e-6))))
 
     def cutoff_s(self, resource: Resource) -> float:
-        """Return the cutoff T: the highest p95 run time that counts as short."""
+        """Return the cutoff: the highest p95 run time that counts as short."""
         return self._cutoffs[resource]
 
     # Events. Each returns the labels whose lane or form has changed. A label without a kind also applies to the kinds
@@ -208,6 +213,7 @@ class Labels:
         return {handler: _combine(kinds) for handler, kinds in parts.items()}
 
     def _row(self, handler: str, kind: str, now: float) -> LabelRow:
+        """Return the row that records these runs, creating it if necessary."""
         declared = self._handlers.get(handler)
         is_async = declared is not None and declared.is_async
         reported = (self.lane(handler, kind), self.form(handler, kind))
@@ -216,6 +222,7 @@ class Labels:
     # Labels.
 
     def _learned_lane(self, handler: str, kind: str, *, is_async: bool) -> Lane:
+        """Return the lane that local measurements and other nodes' labels suggest, ignoring a declared lane."""
         row = self._rows.find(handler, kind)
         peer = self._peers.get((handler, kind))
         resource = Resource.IO if is_async else Resource.CPU
@@ -233,6 +240,7 @@ class Labels:
         return Lane.IO_LONG if is_long else Lane.IO_SHORT
 
     def _label(self, handler: str, kind: str) -> Label:
+        """Describe the current lane, with the local measurements or else those of another node."""
         lane = self.lane(handler, kind)
         row = self._rows.find(handler, kind)
         peer = self._peers.get((handler, kind))
@@ -256,6 +264,7 @@ class Labels:
         )
 
     def _changes(self, keys: Sequence[HandlerKind], now: float) -> list[Label]:
+        """Log and return the labels among `keys` whose lane or form differs from the one last reported."""
         changes = []
         for handler, kind in keys:
             row = self._rows.find(handler, kind)
@@ -264,12 +273,14 @@ class Labels:
                 continue
             row.reported = reported
             changes.append(self._label(handler, kind))
-            self._log.note(now, _subject(handler, kind), f"assign to {reported[0]}, {reported[1]}", row.classifier.why)
+            lane, form = reported
+            self._log.note(now, _subject(handler, kind), f"assign to {lane}, {form}", row.classifier.why)
         return changes
 
     def _warn_if_lane_differs(self, key: HandlerKind, row: LabelRow, now: float) -> None:
         """Record a note if the measurements contradict a declared lane. The declaration still applies."""
-        declared = self._handlers.get(key[0])
+        handler, _ = key
+        declared = self._handlers.get(handler)
         if declared is None or declared.lane is None:
             return
         learned = self._learned_lane(*key, is_async=declared.is_async)
@@ -281,6 +292,7 @@ class Labels:
     # Adjusting the cutoffs.
 
     def _update_rates(self, elapsed_s: float) -> None:
+        """Update each row's moving average of runs per second."""
         for row in self._rows.values():
             runs = row.classifier.statistics.runs
             runs_per_s = (runs - row.runs_counted) / elapsed_s
@@ -289,12 +301,13 @@ class Labels:
             row.runs_counted = runs
 
     def _move_cutoff(self, resource: Resource, now: float) -> None:
+        """Move the resource's cutoff one step if that suits the workload better, and reclassify its handlers."""
         loads = [
             self._load(handler, kind, row)
             for (handler, kind), row in self._rows.items()
             if row.runs_per_s > 0
             and row.classifier.statistics.weight >= LOAD_SAMPLES
-            and row.reported[0].resource is resource
+            and row.reported[0].resource is resource  # the resource of its current lane
         ]
         move = next_cutoff(loads, self._cutoffs[resource], self._slots[resource])
         if move is None:
@@ -308,6 +321,7 @@ class Labels:
                 row.classifier.reclassify(self._cutoffs[resource])
 
     def _load(self, handler: str, kind: str, row: LabelRow) -> Load:
+        """Summarize a row's workload as input for choosing the cutoff."""
         statistics = row.classifier.statistics
         declared = self._handlers.get(handler)
         if declared is not None and declared.lane is not None:
@@ -323,6 +337,7 @@ class Labels:
 
 
 def _combine(kinds: Sequence[Statistics]) -> HandlerStatistics:
+    """Average the statistics of a handler's kinds, weighted by their recent runs."""
     weights = [each.weight for each in kinds]
 
     def mean(values: Iterable[float]) -> float:

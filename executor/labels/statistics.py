@@ -1,9 +1,14 @@
-"""Run statistics of one handler and kind: decaying sums, and a histogram of wall times by powers of two (core).
+"""Run statistics of one handler and kind: decaying sums, and a histogram of wall times by powers of two.
+
+A *kind* is a named subset of a handler's tasks. `Classifier` uses these statistics to label it as short or long, by
+comparing its p95 run time with a threshold, the *cutoff*.
 
 The half-life is 60 s or 200 runs, whichever is longer, so a handler that runs once an hour is not forgotten. Instead of
-shrinking the old data, each new run gets a larger weight (`_gain`), which works because only ratios are read. Time and
-runs that have not yet caused decay carry over (`_carried_time`, `_carried_runs`), or bursts would decay too slowly. The
-carry-over is capped, or the first runs after a pause would erase the history.
+shrinking the old data, each new run gets a larger weight (`_gain`), which works because only ratios are read.
+
+Each update decays the data by the elapsed time or by the number of new runs, whichever gives less decay. The unused
+part of the other measure carries over (`_carried_time`, `_carried_runs`); without that, runs that arrive in bursts
+would decay too slowly. The carry-over is capped, so that the first runs after a pause do not erase the history.
 
 An *overrun* is a run that takes much longer than a short task should. While it is unfinished, it counts with the time
 that it had reached, so that the handler can be labeled long before the run ends.
@@ -35,12 +40,19 @@ def bucket(wall_s: float) -> int:
     """Return the first bucket whose upper edge is at least `wall_s`, or the last bucket if there is none."""
     if wall_s <= EDGES_S[0]:
         return 0
+    # `frexp` gives the base-2 logarithm, rounded up, except that it is one higher for an exact power of two.
     mantissa, exponent = math.frexp(wall_s / EDGE_S)
     return min(exponent + _EDGE_BUCKET - (mantissa == 0.5), BUCKETS - 1)
 
 
 class Statistics:
-    """Decaying run statistics. `runs` counts all finished runs, and `samples` counts the measured ones."""
+    """Decaying run statistics. `cpu_s`, `blocked_s`, `run_queue_s` (waiting for a core) and `io_s` are means per run.
+
+    Attributes:
+        runs: Number of finished runs. This and the other attributes are totals that do not decay.
+        samples: Number of those runs that were measured.
+        exact_samples: Number of samples that no other task in the same process affected.
+    """
 
     def __init__(self) -> None:
         self.runs = 0
@@ -51,17 +63,19 @@ class Statistics:
         self.blocked_total_s = 0.0
         self._recent: deque[Sample] = deque(maxlen=RECENT_RUNS)
         self._unfinished: deque[float] = deque(maxlen=UNFINISHED_MAX)  # elapsed seconds of unfinished overruns
-        self._last_s = 0.0
+        self._last_s = 0.0  # when samples were last added
         self._carried_time = self._carried_runs = 0.0  # in half-lives
         self._clear()
 
     def _clear(self) -> None:
+        """Reset the decaying sums. Each is weighted by `_gain`, and `_weight` is the sum of the weights."""
         self._gain = 1.0
         self._weight = self._wall = self._square = self._cpu = self._blocked = 0.0
         self._run_queue = self._io = self._memory = 0.0
         self._histogram = [0.0] * BUCKETS
 
     def add(self, samples: Sequence[Sample], runs: int, now: float) -> None:
+        """Record `runs` finished runs, of which `samples` were measured."""
         self.runs += runs
         if not samples:
             return
@@ -90,10 +104,12 @@ class Statistics:
         self.exact_samples += exact
 
     def _sum(self, samples: Iterable[Sample]) -> None:
+        """Add samples to the decaying sums and the histogram, at the current gain."""
         gain, histogram = self._gain, self._histogram
         count = 0
         wall = square = cpu = blocked = run_queue = io = memory = 0.0
         for sample in samples:
+            # Indexes are faster than attributes. The variable that each field is added to shows its name.
             wall_s = sample[0]
             count += 1
             wall += wall_s
@@ -114,6 +130,7 @@ class Statistics:
         self._memory += gain * memory
 
     def _rescale(self) -> None:
+        """Divide all sums by the gain and reset it to 1, so that they cannot overflow."""
         shrink = 1.0 / self._gain
         self._gain = 1.0
         self._weight *= shrink
@@ -217,6 +234,8 @@ class Statistics:
             for running_s in self._unfinished:
                 histogram[bucket(running_s)] += self._gain
             total += self._gain * len(self._unfinished)
+        # Walk down from the top until more weight has been passed than may lie above the quantile. The 1e-9 absorbs
+        # rounding errors.
         above = total * (1.0 - share) * (1.0 + 1e-9)
         for number in range(BUCKETS - 1, -1, -1):
             above -= histogram[number]

@@ -1,8 +1,9 @@
 """A two-level heap of queues, in which only each handler's first queue competes with other handlers.
 
-`LaneQueue` uses it to choose the next queue. Handlers are ordered by *served seconds*, the run time that they have had.
-That value changes with every batch and is shared by all queues of a handler. With a single heap, a handler with a
-hundred kinds would need a hundred keys updated after each batch.
+`LaneQueue` uses it to choose the queue from which the next batch of tasks is taken. A handler has one queue for each
+*kind* (named subset) of its tasks. Queues are ordered by priority level, then by *served seconds*, the run time that
+their handler has had, and then by age. Served seconds change with every batch and are shared by all queues of a
+handler. With a single heap, a handler with a hundred kinds would need a hundred sort keys updated after each batch.
 
 Keys are updated lazily when they reach the top: a superseded key is skipped, and outdated served seconds are corrected.
 Served seconds normally grow, so an outdated key surfaces early rather than late. A key is superseded when its *stamp*,
@@ -19,7 +20,7 @@ from quorate.executor.lanes.handler_queue import HandlerQueue
 
 # Keys are plain tuples, because one is built for every batch. The constants below are the indexes of their fields.
 QueueKey = tuple[int, float, float, int, HandlerQueue]
-LEVEL: Final = 0  # priority level after aging
+LEVEL: Final = 0  # priority level, which improves as a task waits; the lowest goes first
 SERVED_S: Final = 1
 QUEUED_S: Final = 2  # when the queue's next task was queued
 STAMP: Final = 3
@@ -39,6 +40,7 @@ class FairHeap:
         self._by_handler: dict[str, list[HandlerKey]] = {}
 
     def push(self, level: int, queued_s: float, stamp: int, queue: HandlerQueue) -> None:
+        """Add a key for the queue. It also enters the top-level heap if it is now the first of its handler."""
         handler_heap = self._by_handler.get(queue.handler)
         if handler_heap is None:
             handler_heap = self._by_handler[queue.handler] = []
@@ -62,11 +64,12 @@ class FairHeap:
                 continue
             if is_eligible is None or is_eligible(queue):
                 return key
+            # The first queue is not eligible, so search all of them.
             return min((each for each in self._keys() if is_eligible(each[QUEUE])), default=None)
         return None
 
     def remove(self, queue: HandlerQueue) -> None:
-        """Remove all keys of a queue, so that a stamp from another lane cannot make them valid again."""
+        """Remove all keys of a queue. Another `LaneQueue` could give it an old stamp, and make a key valid again."""
         handler_heap = [key for key in self._by_handler.get(queue.handler, ()) if key[_HANDLER_QUEUE] is not queue]
         heapify(handler_heap)
         self._by_handler[queue.handler] = handler_heap
@@ -76,10 +79,10 @@ class FairHeap:
 
     def refresh(self, level_of: Callable[[HandlerQueue], int]) -> None:
         """Rebuild the heaps with current levels and served seconds."""
-        keys = [(level_of(key[QUEUE]), *key[1:]) for key in self._keys()]
+        keys = [(level_of(queue), queued_s, stamp, queue) for _, _, queued_s, stamp, queue in self._keys()]
         self._by_handler.clear()
         self._top.clear()
-        for level, _, queued_s, stamp, queue in keys:
+        for level, queued_s, stamp, queue in keys:
             self.push(level, queued_s, stamp, queue)
 
     def _promote(self, handler: str) -> None:

@@ -1,5 +1,9 @@
 """The queued tasks of one handler and kind: a FIFO for each of the four priority levels, with aging.
 
+A *kind* is a named subset of a handler's tasks. Level 0 is the highest priority, and *aging* moves a task up one level
+for every `age_s` that it waits. Tasks leave in *batches*, which are sent to a *runner* (a worker process) together. A
+*batch handler* also runs each batch in a single call, and its tasks may wait (*gather*) until the batch is full.
+
 Tasks are stored in chunks that arrived together, so taking a batch is a slice and has no cost per task. Only the heads
 of the four levels are compared, because each level has its oldest task in front.
 """
@@ -26,7 +30,7 @@ _ARGUMENTS = itemgetter(Task._fields.index("arguments"))
 
 @dataclass(slots=True, eq=False)
 class Chunk:
-    """Tasks that were queued at the same time. Those before `next_index` have been taken."""
+    """Tasks that were queued at the same time, `queued_s`. Those before `next_index` have been taken."""
 
     tasks: list[Task]
     queued_s: float
@@ -41,13 +45,16 @@ class HandlerQueue:
         alone: Each task needs a process to itself, regardless of the handler's usual form. For a batch handler, the
             tasks were in a batch that failed, and run in smaller ones.
         form: The type of runner that takes the tasks.
+        lane: The class of its tasks: short or long, and CPU-bound or I/O-bound.
         is_unknown: Too few runs have been measured to rule out that the tasks are long.
         is_blocked: The handler is paused or at a limit, so the queue is skipped.
-        stamp: Version of its valid key in the lane's `FairHeap`, or 0 if it has none.
+        queued: Number of tasks in all levels.
+        stamp: Version of its current entry in the heap that orders the lane's queues, or 0 if it has none.
         running: Number of its tasks in I/O processes, threads and event loops.
         limit: The adaptive concurrency limit for `running`.
         batches: Number of its batches in runners of any form.
-        batching: The option of a batch handler, which runs each batch in one call.
+        used_s: When it was last used. A queue that stays empty and unused is removed.
+        batching: The size and wait time of a batch handler's calls, or `None` for other handlers.
         is_gathering: Its tasks are waiting for their batch to fill. `gather` updates this flag.
         has_waited: Tasks that had waited for their batch were given back, so the next batch does not wait.
     """
@@ -103,7 +110,7 @@ class HandlerQueue:
 
     @property
     def stored_s(self) -> float:
-        """The earliest `Task.stored_s` among the heads of the levels, or 0 if it is unknown."""
+        """The earliest time at which the first task of any level was stored, or 0 if it is unknown."""
         heads = (chunks[0].tasks[chunks[0].next_index].stored_s for chunks in self.levels if chunks)
         return min(filter(None, heads), default=0.0)
 
@@ -115,6 +122,7 @@ class HandlerQueue:
         return min(chunks[0].queued_s for chunks in self.levels if chunks) + self.batching.wait_s
 
     def gather(self, now: float) -> None:
+        """Update `is_gathering` for the current time."""
         self.is_gathering = now < self.gathers_until_s
 
     def take(self, level: int, tasks_max: int) -> tuple[list[Task], float]:
@@ -140,13 +148,16 @@ class HandlerQueue:
     def _take_call(self, batching: Batch, level: int) -> list[Task]:
         """Take the oldest tasks of a level, and fill the batch from the other levels."""
         first = self.levels[level][0]
-        size, tasks = size_after(batching, lost_attempts(first.tasks[first.next_index])), list[Task]()
+        # A task from a failed batch is retried in a smaller one, so the first task determines the size.
+        size = size_after(batching, lost_attempts(first.tasks[first.next_index]))
+        tasks: list[Task] = []
         for chunks in (self.levels[level], *self.levels):
             while len(tasks) < size and chunks:
                 tasks += self._take_from_first_chunk(chunks, size - len(tasks))
         self.queued -= len(tasks)
         kept_count = _count_within(tasks, CALL_BYTES_MAX)
         if self.alone:
+            # End the batch before the first task that needs an even smaller one.
             kept_count = next(
                 (index for index in range(kept_count) if size_after(batching, lost_attempts(tasks[index])) < size),
                 kept_count,
@@ -199,6 +210,7 @@ class HandlerQueue:
 
 def lost_attempts(task: Task) -> int:
     """Return the number of earlier attempts that ended without an outcome of their own."""
+    # `answered` is the number of earlier attempts that reported a failure.
     return task.attempt - 1 - task.answered
 
 

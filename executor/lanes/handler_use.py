@@ -1,11 +1,12 @@
 """Tracks one handler's running tasks against its concurrency and rate limits.
 
-A batch in a `Form.PROCESS` runner counts once, because its tasks run one at a time. In other runners, each task counts.
-The operator's limit and the declared limit always apply. The adaptive limit protects remote services, and does not
-apply to `Form.PROCESS`.
+Tasks are sent to worker processes in batches. A batch in a `Form.PROCESS` worker counts once, because its tasks run one
+at a time. In workers for I/O-bound tasks, each task counts. The operator's limit and the handler's declared limit
+always apply. Each queue also has an adaptive limit (`queue.limit`), which protects remote services and does not apply
+to `Form.PROCESS`.
 
-The rate limit is a token bucket that holds a tenth of a second's tokens, but at least one. A call of a batch handler
-takes one token.
+The rate limit is a token bucket that holds a tenth of a second's tokens, but at least one. A *batch handler*
+(`queue.batching`) runs many tasks in one call, which takes one token.
 """
 
 from __future__ import annotations
@@ -24,8 +25,10 @@ class HandlerUse:
 
     Attributes:
         limit: The lower of the operator's and the declared concurrency limit.
-        has_blocked_queue: At least one of its queues is blocked.
+        has_blocked_queue: At least one of its queues has been set aside until the handler may start tasks again.
         rate: Task starts per second, or `None` without a rate limit.
+        filled_s: When tokens were last added, or 0 if never.
+        queues: The handler's queues. Subsets of its tasks that are measured separately each have their own.
     """
 
     name: str
@@ -43,8 +46,10 @@ class HandlerUse:
         """Return how many more tasks of this queue may start now."""
         if self.is_paused or (self.rate is not None and self.tokens < 1):
             return 0
+        # A batch handler waits while its batch is filling. The many small calls that retry a failed batch (`alone`) run
+        # one at a time, so that they cannot take all slots.
         if queue.batching is not None and (queue.is_gathering or (queue.alone and queue.batches)):
-            return 0  # the many small calls that follow a failed batch use one slot, so that they cannot take them all
+            return 0
         if queue.form is Form.PROCESS:
             return self.limit - self.running
         return min(self.limit - self.running, queue.limit - queue.running)
@@ -64,6 +69,7 @@ class HandlerUse:
         self.filled_s = now
 
     def began(self, queue: HandlerQueue, form: Form, tasks: int) -> None:
+        """Record that a batch of `tasks` tasks has been sent to a worker."""
         queue.batches += 1
         if self.rate is not None:
             self.tokens -= tasks if queue.batching is None else 1

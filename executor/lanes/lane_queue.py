@@ -1,5 +1,8 @@
 """Chooses the next handler queue within one lane.
 
+A *lane* holds tasks of similar cost, such as short CPU-bound ones, in one or more FIFO queues per handler. The queues
+are ordered in heaps. A queue's entry there, its *key*, is valid only while it has the queue's current `stamp`.
+
 The highest priority (the lowest `Level`) goes first, and a task's priority rises as it waits (*aging*). Within a level,
 the handler that has had the least run time (*served seconds*) goes first. This is start-time fair queueing: a handler
 with a million tasks delays others only by its share. A handler that becomes active starts at the lane's virtual clock,
@@ -30,14 +33,14 @@ class LaneQueue:
         self.lane = lane
         self.queued = 0
         self.blocked = 0
-        self.age_s = AGE_S_MIN
+        self.age_s = AGE_S_MIN  # the wait after which a task rises one level
         self.median_wait_s = 0.0
-        self.taken_s = 0.0
+        self.taken_s = 0.0  # when a batch was last taken
         self._served_s: dict[str, float] = {}
         self._known, self._unknown = FairHeap(self._served_s), FairHeap(self._served_s)
         self._active: dict[str, int] = {}  # handler -> number of its non-empty queues
-        self._clock_s = 0.0
-        self._stamp = 0
+        self._clock_s = 0.0  # the virtual clock: the most served seconds that a handler had when it was chosen
+        self._stamp = 0  # the last stamp that was given out
         self._waits: deque[float] = deque(maxlen=WAITS_KEPT)
 
     @property
@@ -45,6 +48,7 @@ class LaneQueue:
         return self.queued - self.blocked
 
     def add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
+        """Append new tasks to a queue, at the priority `level`."""
         queued_before = queue.queued
         # Tasks behind others of the same level do not change the queue's key.
         is_new_head = not queue.levels[level]
@@ -79,8 +83,8 @@ class LaneQueue:
 
     def take(self, queue: HandlerQueue, tasks_max: int, now: float) -> tuple[list[Task], float]:
         """Take a batch from the queue. Return it and the time at which its oldest task was queued."""
-        level = queue.head(now, self.age_s)[2]
-        tasks, queued_s = queue.take(level, tasks_max)
+        _, _, original_level = queue.head(now, self.age_s)
+        tasks, queued_s = queue.take(original_level, tasks_max)
         self._shrunk(queue, len(tasks), is_empty=queue.queued == 0)
         self._waits.append(now - queued_s)
         self.taken_s = now
@@ -98,6 +102,7 @@ class LaneQueue:
             self._served_s[handler] = max(0.0, served_s + work_s)
 
     def withdraw(self, queue: HandlerQueue, unwanted: Callable[[Task], bool], now: float) -> list[Task]:
+        """Remove and return the queue's tasks that match `unwanted`."""
         tasks = queue.withdraw(unwanted)
         if tasks:
             self._shrunk(queue, len(tasks), is_empty=queue.queued == 0)
@@ -112,6 +117,7 @@ class LaneQueue:
             self.blocked += queue.queued
 
     def unblock(self, queue: HandlerQueue, now: float) -> None:
+        """Let a blocked queue compete again. Its handler earns no credit for the time that it was blocked."""
         if queue.is_blocked:
             queue.is_blocked = False
             self.blocked -= queue.queued
@@ -131,7 +137,7 @@ class LaneQueue:
             self.median_wait_s = sorted(self._waits)[len(self._waits) // 2]
             self.age_s = max(AGE_S_MIN, AGE_MEDIANS * self.median_wait_s)
         for heap in (self._known, self._unknown):
-            heap.refresh(lambda queue: queue.head(now, self.age_s)[0])
+            heap.refresh(lambda queue: queue.head(now, self.age_s)[0])  # the level after aging
         for handler in [name for name, count in self._active.items() if count == 0]:
             if self._served_s[handler] <= self._clock_s:
                 del self._active[handler], self._served_s[handler]
@@ -140,6 +146,7 @@ class LaneQueue:
         return dict(self._served_s)
 
     def _grown(self, queue: HandlerQueue, queued_before: int) -> None:
+        """Update the lane's counters after tasks were added to a queue."""
         count = queue.queued - queued_before
         self.queued += count
         if queue.is_blocked:
@@ -151,6 +158,7 @@ class LaneQueue:
                 self._catch_up_to_clock(queue.handler)
 
     def _shrunk(self, queue: HandlerQueue, count: int, *, is_empty: bool) -> None:
+        """Update the lane's counters after `count` tasks left a queue."""
         self.queued -= count
         if queue.is_blocked:
             self.blocked -= count

@@ -5,6 +5,9 @@ a second conversion. Java code runs on the calling Python thread, so that thread
 the GIL while it runs.
 
 Python exceptions cannot be raised inside the JVM, so a task is stopped with a Java thread interrupt.
+
+To the rest of the worker, a Java handler is a *foreign* function: it takes encoded arguments and a `ForeignTask`. It
+may also have a *check*, a second method that reports whether a task's side effect has already happened.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ from quorate.executor.languages.find_java import find_java, jvm_library
 API_JAR = Path(__file__).parent / "quorate.jar"
 HEAP = "-Xmx256m"  # per JVM, unless the options set -Xmx
 OPTIONS = (
-    "-Xrs",  # the runner handles signals
+    "-Xrs",  # the worker process handles signals, not the JVM
     "-XX:+ErrorFileToStderr",  # crash reports go to the node's log instead of a file
     "-XX:-CreateCoredumpOnCrash",
 )
@@ -64,6 +67,7 @@ def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, 
 
 
 def _start(options: Sequence[str]) -> Any:
+    """Start the JVM, and return the `jpype` module."""
     try:
         import jpype
         import jpype.config
@@ -142,7 +146,7 @@ class JavaThreads:
             thread.run = number = thread.run + 1
             if task.is_cancelled():  # the interrupt arrived before this run had a number
                 raise ForeignError("the task was interrupted before the handler started")
-            fields = task.fields
+            fields = task.fields  # a tuple in the field order of `Task`
             key, attempt, kind = fields[1], fields[2], fields[5]
             response = thread.call(call, number, arguments, key, attempt, kind, is_check, task.trace)
             return None if response is None else _result(bytes(response))
@@ -162,6 +166,7 @@ class JavaThreads:
             thread.task.progress(float(done), None if math.isnan(total) else float(total), str(note))
 
     def _attach(self) -> JavaThread:
+        """Create the `JavaThread` of the current thread."""
         ident = threading.get_ident()
         thread = JavaThread(self._seat_class(ident, self._reports))
         self._thread_local.thread = self._by_ident[ident] = thread

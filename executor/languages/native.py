@@ -2,6 +2,9 @@
 
 The main thread makes one call at a time and releases the GIL, so the worker's other threads keep running. A crash in
 the library ends the process and uses one attempt of the running task.
+
+To the rest of the worker, a C handler is a *foreign* function: it takes encoded arguments and a `ForeignTask`. It may
+also have a *check*, which reports whether a task's side effect has already happened.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ HEADER = Path(__file__).parent / "quorate.h"
 ABI = 2
 ABI_MIN = 1  # in version 1, the context struct ends before `trace`
 DONE, FAILED, NEVER, LATER = range(4)  # statuses of `quorate_run`: success, failure, never retry, retry later
-ANSWERS = (Answer.UNKNOWN, Answer.DONE, Answer.NOT_DONE)
+ANSWERS = (Answer.UNKNOWN, Answer.DONE, Answer.NOT_DONE)  # indexed by the return value of `quorate_check`
 MESSAGE_BYTES_MAX = 10_000
 _FLAGS = ("has_check", "is_fencing")
 
@@ -38,6 +41,7 @@ def load_libraries(paths: Sequence[str]) -> Mapping[str, RegisteredHandler]:
             "C handlers need the cffi package; run `pip install cffi`, or install Quorate with its `native` extra"
         ) from None
     ffi = FFI()
+    # Two comments in the header enclose the declarations that cffi can parse.
     ffi.cdef(re.split(r"/\* cdef: .* here \*/", HEADER.read_text(encoding="utf-8"))[1])
     found: dict[str, RegisteredHandler] = {}
     for path in paths:
@@ -72,6 +76,7 @@ class Library:
             )
         self._context = ffi.new("quorate_context *")
         self._task: ForeignTask | None = None  # the current task
+        # cffi frees an object when Python drops it, so keep references to the callbacks and strings in the struct.
         self._callbacks = (
             ffi.callback("void(double, double, char *)", self._progress),
             ffi.callback("void(char *)", self._log),
@@ -80,6 +85,7 @@ class Library:
         self._kind = self._trace = ""
         self._context.kind = self._kind_text = ffi.new("char[]", b"")
         self._context.trace = self._trace_text = ffi.new("char[]", b"")
+        # Output parameters, through which a handler returns its result or error message.
         self._out = ffi.new("uint8_t **")
         self._out_size = ffi.new("size_t *")
 
@@ -87,7 +93,7 @@ class Library:
         """Return the library's handler declarations. Raises `HandlerLoadError`."""
         declared: list[Handler] = []
         rows = self._library.quorate_handlers
-        while rows[len(declared)].name != self._ffi.NULL:
+        while rows[len(declared)].name != self._ffi.NULL:  # the array ends with a row without a name
             try:
                 declared.append(read_options(self._options(rows[len(declared)])))
             except (HandlerError, UnicodeDecodeError) as error:
@@ -97,6 +103,7 @@ class Library:
         return declared
 
     def _options(self, row: Any) -> dict[str, object]:
+        """Convert a `quorate_handler` struct to a dict. Fields that are 0 or NULL are unset, and are omitted."""
         options: dict[str, object] = {}
         for name, _ in self._ffi.typeof("quorate_handler").fields:
             value = getattr(row, name)
@@ -153,8 +160,10 @@ class Library:
         return check
 
     def _prepare_context(self, task: ForeignTask) -> None:
+        """Fill the shared context struct for the next call. Strings are allocated only when they change."""
         context = self._context
         self._task = task
+        # `fields` is a tuple in the field order of `Task`.
         context.key, context.attempt, kind = task.fields[1], task.fields[2], task.fields[5]
         context.is_cancelled = 0
         if kind != self._kind:
@@ -167,6 +176,7 @@ class Library:
             raise ForeignError("the task was interrupted before the handler started")
 
     def _interrupt(self, ident: int) -> None:
+        """Set the flag that a C handler polls. The thread's `ident` is not needed, because only one call runs."""
         self._context.is_cancelled = 1
 
     def _take_result(self, status: int) -> Encoded:

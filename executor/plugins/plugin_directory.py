@@ -1,5 +1,8 @@
 """Loads and unloads sources as the files in the plugin directory change.
 
+A *plugin* is a Python module, package, zip file or wheel that declares handlers. The *store* keeps an immutable copy of
+each version, and a *source* describes such a copy to the executor, whose workers import it.
+
 The `plugins` thread scans file names, sizes and change times every second. A plugin that has changed and then stayed
 the same for one scan is copied to the store and loaded. A deleted plugin is unloaded. Polling is cheap and, unlike
 inotify, works on network file systems. A refused plugin is logged once and tried again when it changes.
@@ -61,7 +64,8 @@ class PluginDirectory:
         self._directory, self._key = directory.resolve(), key
         self._load, self._unload, self._failed = load, unload, failed
         # The wheels in the directory are not signed, so they are not installed if signatures are required.
-        self._store = PluginStore(store, *([] if key is not None else [self._directory / WHEELS]))
+        wheels = [self._directory / WHEELS] if key is None else []
+        self._store = PluginStore(store, *wheels)
         self._processed: dict[str, PluginFiles] = {}  # the version last loaded or refused
         self._last_scan: dict[str, PluginFiles] = {}  # the result of the last scan
         self._stopping = threading.Event()
@@ -99,6 +103,7 @@ class PluginDirectory:
             self._failed(error)
 
     def _apply_changes(self) -> None:
+        """Scan once, unload deleted plugins, and load new versions that looked the same in the previous scan."""
         previous, self._last_scan = self._last_scan, self._scan()
         for name in self._processed.keys() - self._last_scan.keys():
             del self._processed[name]

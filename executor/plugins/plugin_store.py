@@ -6,7 +6,9 @@
 
 The version is a hash of the contents. A plugin lists its dependencies in `requirements.txt` (in the package, or beside
 it in the zip file) or in the wheel's metadata. They take precedence over the node's packages, except for those that the
-runner has already imported, such as msgpack.
+worker has already imported, such as msgpack.
+
+A *plugin* is user code that declares handlers. `add` returns a `Source`, which tells workers what to import from where.
 """
 
 from __future__ import annotations
@@ -66,7 +68,7 @@ class PluginStore:
             if not stored.exists():
                 self._install_dependencies(plugin, name, home)
                 os.rename(home, stored)
-        os.utime(stored)
+        os.utime(stored)  # marks it as the newest version, so that pruning keeps it
         self._prune_versions(name)
         paths = [str(path) for path in (stored / "packages", stored / "code") if path.exists()]
         return Source(
@@ -88,9 +90,10 @@ class PluginStore:
         requirements = [f"--requirement={path}" for path in listed] + _required(code)
         if not requirements:
             return
-        wheels = self._wheels[0]
+        wheels = self._wheels[0]  # the store's own directory
         wheels.mkdir(exist_ok=True)
         links = [f"--find-links={path}" for path in self._wheels if path.exists()]
+        # Fetching may fail without a network. That matters only if the wheels already on disk are not enough.
         fetch_error = _pip("wheel", f"--wheel-dir={wheels}", *links, *requirements)
         install_error = _pip("install", "--no-index", f"--target={home / 'packages'}", *links, *requirements)
         if install_error is not None:
@@ -100,6 +103,7 @@ class PluginStore:
 
 
 def _copy(plugin: Path, name: str, code: Path) -> None:
+    """Copy or unpack a plugin into the directory `code`."""
     if plugin.is_dir():
         shutil.copytree(plugin, code / name, ignore=shutil.ignore_patterns(*IGNORED))
     elif plugin.suffix == ".py":
@@ -126,6 +130,7 @@ def _digest(folder: Path) -> str:
 def _modules(code: Path, name: str) -> tuple[str, ...]:
     """Return the modules to import: a wheel's entry points, or else the package or module called `name`."""
     points = ConfigParser(delimiters=("=",))
+    # Keep the case of the names.
     points.optionxform = str  # type: ignore[assignment,method-assign]
     points.read(code.glob("*.dist-info/entry_points.txt"))
     if points.has_section(ENTRY_POINTS):

@@ -1,6 +1,8 @@
-"""Instructions from the scheduler, which the owner thread carries out in order.
+"""Instructions from the scheduler, which the executor's main loop carries out in order.
 
-The scheduler assigns numbers to runners, and ascending numbers to tasks as it sends them.
+A *runner* is a worker process or remote worker. The scheduler gives each an ID, which is the `runner` field of every
+instruction. It also numbers tasks in ascending order as it sends them, and `first`, `number` and `numbers` refer to
+these task numbers.
 """
 
 from __future__ import annotations
@@ -13,7 +15,10 @@ from quorate.executor.task import Form, Status, Task
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Start a runner that loads `source`."""
+    """Start a runner that loads the handler code `source`.
+
+    It runs up to `slots` tasks concurrently, and `form` says how: in its main thread, in threads or in an event loop.
+    """
 
     runner: int
     source: Source

@@ -1,11 +1,15 @@
 """A pool: the runners of one handler source and one type (`Form`), their slots, and which runner is used next.
 
+A *runner* is a worker process, and a *source* is the code that it loads, such as a plugin. The `Form` says whether a
+runner runs one task at a time, or many in threads or in an event loop. Tasks wait in *lanes*, one for each combination
+of short or long and CPU-bound or I/O-bound. A runner for long tasks is *reniced* to a lower CPU priority.
+
 A slot runs one batch of tasks. Tasks are short, long, or *unknown* if their handler has not been measured yet. A batch
 is *brief* if it takes only a few milliseconds.
 
 - `slots` (W) is the base number of slots, of which `reserve` (R) are kept free of long tasks.
 - `spares` are added while more than W - R long tasks run, which happens when short tasks turn out to be long. They
-  restore the reserve immediately. Their number is derived from the running tasks, so a spare ends with its cause.
+  restore the reserve immediately. Their number is derived from the running tasks, so it falls as long tasks end.
 - `lent` slots belong to tasks that are waiting for other tasks, and may be used in the meantime.
 
 A `Form.PROCESS` pool has one runner per slot, plus one that is kept warm.
@@ -55,6 +59,12 @@ class Pool:
         is_warm: All runners are started before any task arrives.
         is_leaving: The pool is only finishing its current tasks.
         long_limit_pools: The pools that share the limit on long tasks, including this one.
+        processes: The number of runners that an I/O pool should have.
+        arrivals: The rates at which short and long work arrives, from which the reserve is computed.
+        failed_starts: Number of runners that exited early since one last became ready. It determines the backoff.
+        start_at_s: The time before which no runner is started, because of that backoff.
+        replace_niced_at_s: The time before which no further reniced runner is replaced.
+        surplus_since_s: Since when the pool has had more runners than it needs, or `None`.
     """
 
     def __init__(
@@ -76,9 +86,10 @@ class Pool:
         self.spares_max = max(SPARES_MIN, cores)
         self._pressure = pressure or Pressure()
         self.is_warm = is_warm
-        is_first = form is (source.form or Form.PROCESS)
-        self.is_wanted = is_first and (is_warm or bool(source.parts))
-        self.is_used = is_first and is_warm
+        # Only the pool of a source's default form starts without tasks. `parts` lists the modules or files to load.
+        is_default_form = form is (source.form or Form.PROCESS)
+        self.is_wanted = is_default_form and (is_warm or bool(source.parts))
+        self.is_used = is_default_form and is_warm
         self.is_leaving = False
         self.long_limit_pools: list[Pool] = [self]
         self.runners: dict[int, RunnerLoad] = {}
@@ -129,6 +140,7 @@ class Pool:
         return max(1, self.slots - self.reserve - closed_long_slots)
 
     def may_start_long(self) -> bool:
+        """Return whether the limit on long tasks allows another. A pool that runs none ignores the other pools."""
         if self.running_long == 0 or len(self.long_limit_pools) == 1:
             return self.running_long < self.long_slots
         return sum(pool.running_long for pool in self.long_limit_pools) < self.long_slots
@@ -170,6 +182,7 @@ class Pool:
         for runner in self.runners.values():
             if runner.state is RunnerState.READY and runner.not_brief == 0:
                 count = len(runner.batches)
+                # The last comparison is of batches per slot, cross-multiplied to avoid a division.
                 if 0 < count < BATCHES_PER_SLOT_MAX * runner.slots and (
                     best is None or count * best.slots < len(best.batches) * runner.slots
                 ):
@@ -177,12 +190,14 @@ class Pool:
         return best
 
     def occupy(self, runner: RunnerLoad, batch: Batch) -> None:
+        """Record a batch that is sent to a runner. One that queues behind others occupies no further slot."""
         if len(runner.batches) < runner.slots:
             self.busy += 1
         runner.add(batch)
         self._count(batch, 1)
 
     def vacate(self, runner: RunnerLoad, batch: Batch) -> None:
+        """Remove a batch that has ended. Its slot stays busy if another batch is queued for it."""
         if len(runner.batches) <= runner.slots:
             self.busy -= 1
         runner.remove(batch)
@@ -205,6 +220,7 @@ class Pool:
         return True
 
     def _count(self, batch: Batch, change: int) -> None:
+        """Add a batch to the counters of lent, long and unknown slots (`change` 1), or remove it (-1)."""
         if batch.is_lent:
             self.lent += change
         else:

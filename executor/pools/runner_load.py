@@ -1,5 +1,8 @@
 """The scheduler's record of the batches in each runner.
 
+A *runner* is a worker process or remote worker. The scheduler sends it tasks in batches, and numbers the tasks in
+ascending order as it does so. A *batch handler* is a handler that takes many tasks in one call.
+
 A batch occupies one slot however many tasks it has, because they are either *brief* (a few milliseconds in total) or
 run in one call of a batch handler.
 
@@ -19,6 +22,8 @@ from quorate.executor.task import Form, Lane, Task
 
 
 class RunnerState(StrEnum):
+    """The life cycle of a runner. A draining runner gets no new tasks, and exits when its current ones have ended."""
+
     STARTING = "starting"
     READY = "ready"
     DRAINING = "draining"
@@ -27,10 +32,24 @@ class RunnerState(StrEnum):
 
 @dataclass(slots=True, eq=False)
 class Batch:
-    """Tasks of one handler and kind that were sent together, numbered from `first`.
+    """Tasks of one queue that were sent together, numbered from `first`.
 
-    A task that has ended is replaced by `None`, and `left` counts the others. `form` and `lane` keep the values from
-    the time of sending, because the queue may move.
+    Attributes:
+        tasks: The tasks. One that has ended is replaced by `None`, unless the whole batch ended together.
+        queued_s: When its oldest task was queued.
+        sent_s: When it was sent.
+        estimate_s: The run time that has been charged to its handler so far, for fair scheduling.
+        is_unknown: Its handler has not been measured enough to rule out that it is long.
+        is_recalled: The runner has been asked to give back the tasks that have not started.
+        is_lent: Its task is waiting for other tasks, so its slot may be used meanwhile.
+        task_load: The share of a slot that each task counts for while the batch is short. `SLOT` is a whole slot.
+        load: What it currently adds to the load of its handler and lane in `Backlog.loads`.
+        pool_load: What it currently adds to the load of its pool of runners.
+        began_s: When it is assumed to have started: when it was sent, or when the batch ahead of it ended.
+        left: Number of tasks that have not ended.
+        form: The type of runner at the time of sending. The queue's own may change.
+        lane: The class of its tasks (short or long, CPU-bound or I/O-bound) at the time of sending.
+        is_call: A batch handler runs all of its tasks in one call.
     """
 
     first: int
@@ -43,15 +62,15 @@ class Batch:
     is_unknown: bool
     is_brief: bool
     is_recalled: bool = False
-    is_lent: bool = False  # its task is waiting for other tasks
-    task_load: int = SLOT  # load per task while the batch counts as short
-    load: int = 0  # its share of `Backlog.loads`
-    pool_load: int = 0  # the same for its pool
+    is_lent: bool = False
+    task_load: int = SLOT
+    load: int = 0
+    pool_load: int = 0
     began_s: float = field(init=False)
     left: int = field(init=False)
     form: Form = field(init=False)
     lane: Lane = field(init=False)
-    is_call: bool = field(init=False)  # a batch handler runs all of its tasks in one call
+    is_call: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.began_s, self.left = self.sent_s, len(self.tasks)
@@ -63,6 +82,7 @@ class Batch:
         self.tasks = [None] * len(self.tasks)
 
     def open_numbers(self) -> list[int]:
+        """Return the numbers of the tasks that have not ended."""
         return [number for number, task in enumerate(self.tasks, self.first) if task is not None]
 
 
@@ -71,8 +91,11 @@ class RunnerLoad:
     """The scheduler's view of one runner.
 
     Attributes:
+        number: The runner's ID.
         slots: Number of batches that can run concurrently. If all are brief, as many again may be queued behind them.
         not_brief: Number of its batches that are not brief.
+        last_ended: The batch that ended last. Its handler is charged if the runner then dies.
+        rss_start_bytes: Resident memory at its first heartbeat, from which growth is measured.
         done: Number of finished tasks for each handler that sets `recycle_after`.
     """
 
@@ -81,7 +104,7 @@ class RunnerLoad:
     slots: int
     started_s: float
     state: RunnerState = RunnerState.STARTING
-    is_long: bool = False  # the runner has been reniced, which cannot be undone
+    is_long: bool = False  # its CPU priority has been lowered for long tasks, which cannot be undone
     batches: list[Batch] = field(default_factory=list)
     firsts: list[int] = field(default_factory=list)  # each batch's first task number, for binary search
     not_brief: int = 0
@@ -148,11 +171,12 @@ class RunnerLoad:
                 index += 1
                 continue
             offset = number - batch.first
+            # Take as many numbers as could still belong to this batch if they are consecutive, and otherwise one.
             length = min(len(batch.tasks) - offset, count - index)
             if length > 1 and list(numbers[index : index + length]) != list(range(number, number + length)):
                 length = 1
             part = batch.tasks[offset : offset + length]
-            if length == len(batch.tasks) == batch.left:
+            if length == len(batch.tasks) == batch.left:  # the whole batch ends together
                 batch.left = 0
             else:
                 batch.tasks[offset : offset + length] = [None] * length

@@ -1,5 +1,9 @@
 """Sizes the pools for I/O-bound tasks every 500 ms, with a reason for each change.
 
+A *pool* is a group of worker processes (*runners*) of one type, and a *slot* is the capacity to run one task. The
+pool's *width* is the number that is adapted here. Its tasks wait in two queues (*lanes*), for short and long tasks, or
+in the node's backlog *outside* the executor.
+
 A thread pool changes its number of threads per process. An I/O process pool changes its number of processes, which is
 capped lower because each costs memory.
 
@@ -22,20 +26,21 @@ from quorate.executor.task import Form, Lane, Sample
 THREADS_MIN = 4
 THREADS_MAX = 256
 IO_PROCESSES_MAX = 64
-SLOTS_MAX = 1_024  # rows in a runner's slot table
+SLOTS_MAX = 1_024  # a runner tracks its running tasks in a shared table with this many rows
 GOETZ_SHARE = 0.75
 GOETZ_TASKS = 20  # minimum number of tasks for an estimate
 # Fewer tasks suffice if their total run time is long enough.
 GOETZ_LONG_TASKS, GOETZ_WORK_S = 4, 2.0
 WAIT_S_MIN = 0.05
 STARVED_S = 0.5
-PROBE_S_MAX = 0.005  # above it the GIL is the bottleneck, and more threads make it worse
+PROBE_S_MAX = 0.005  # if threads wait longer than this for the GIL, adding more makes it worse
 IDLE_S = 30.0
 SHRINK_EVERY_S = 5.0
-CORE_SHARE_MAX = 0.9
-CORE_SHARE_LOW = 0.3
-CORE_S = 30.0
-FULL_SHARE = 0.75  # a pool with an outside backlog counts as full here, because some slots are always between tasks
+CORE_SHARE_MAX = 0.9  # a process that uses this much of a core has saturated it
+CORE_SHARE_LOW = 0.3  # below this, a process is removed
+CORE_S = 30.0  # how long either must last before the number of processes changes
+# With a backlog outside, a pool counts as full at this utilization, because some slots are always between tasks.
+FULL_SHARE = 0.75
 WINDOW_KEEP = 0.95  # decay factor of the sums per tick, for a half-life of 7 s
 
 
@@ -51,11 +56,13 @@ class Sizing:
         )
         self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
         self.probe_s = 0.0  # latest GIL delay that a runner reported in its heartbeat
+        # Decaying sums over recent runs: their number, CPU time and blocked time.
         self._tasks = 0.0
         self._cpu_s = 0.0
         self._blocked_s = 0.0
-        self._cpu_tick_s = 0.0
-        self._core_share = 0.0
+        self._cpu_tick_s = 0.0  # CPU time since the last tick
+        self._core_share = 0.0  # CPU use per available core, averaged over about 5 s
+        # The times of the last tick and the last shrink, and since when slots are idle and CPU use is high or low.
         self._ticked_s: float | None = None
         self._idle_since_s: float | None = None
         self._shrunk_s = 0.0
@@ -63,12 +70,13 @@ class Sizing:
         self._low_since_s: float | None = None
 
     def measured(self, samples: Sequence[Sample], count: int) -> None:
-        share = count / len(samples)
+        """Record `count` finished runs, extrapolating from the `samples` that were measured."""
+        runs_per_sample = count / len(samples)
         self._tasks += count
-        cpu_s = share * sum(sample.cpu_s for sample in samples)
+        cpu_s = runs_per_sample * sum(sample.cpu_s for sample in samples)
         self._cpu_s += cpu_s
         self._cpu_tick_s += cpu_s
-        self._blocked_s += share * sum(sample.blocked_s for sample in samples)
+        self._blocked_s += runs_per_sample * sum(sample.blocked_s for sample in samples)
 
     @property
     def width_max(self) -> int:
@@ -95,6 +103,7 @@ class Sizing:
         return min(max(wanted, THREADS_MIN), self.width_max)
 
     def tick(self, now: float) -> list[tuple[str, str]]:
+        """Update the measured CPU use, adjust the pool's size, and decay the sums."""
         elapsed_s = 0.0 if self._ticked_s is None else now - self._ticked_s
         self._ticked_s = now
         if elapsed_s > 0:
@@ -122,7 +131,11 @@ class Sizing:
         pool.slots = pool.slots_per_runner * pool.processes
 
     def fit(self) -> list[Instruction]:
-        """Resize the runners and return the instructions for that. Spare and lent slots go to the first runner."""
+        """Resize the runners and return the instructions for that.
+
+        The first runner also gets the pool's temporary slots: `spares`, which make up for tasks that turned out to be
+        long, and those `lent` by tasks that wait for other tasks.
+        """
         instructions: list[Instruction] = []
         if self._is_process_pool:
             return instructions
@@ -174,6 +187,7 @@ class Sizing:
         return None
 
     def _grow(self, lane: Lane, now: float) -> list[tuple[str, str]]:
+        """Widen the pool by the first rule that applies: Goetz's estimate, a tenth if tasks wait, or one if starved."""
         pool, goetz, width = self._pool, self.goetz, self._width
         if width >= self.width_max or (self._is_process_pool and not pool.may_add_processes):
             return []
@@ -187,6 +201,7 @@ class Sizing:
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
         outside_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0
+        # The worst of: the median wait, the time since a task last started, and the time to clear the backlog outside.
         wait_s = max(queue.median_wait_s, now - queue.taken_s, outside_s)
         if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._core_share < CORE_SHARE_MAX:
             why = (
@@ -203,6 +218,7 @@ class Sizing:
         return "processes" if self._is_process_pool else "threads"
 
     def _set_width(self, width: int, why: str) -> tuple[str, str]:
+        """Change the width, and return `(decision, reason)` for the log."""
         before = self._width
         if self._is_process_pool:
             self._pool.processes = width

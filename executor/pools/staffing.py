@@ -1,8 +1,13 @@
 """Decides which runners to start and drain, so that each pool has the processes that it needs.
 
-A `Form.PROCESS` pool has one runner per slot, including spares, plus one that is kept warm. Renicing cannot be undone,
-so if too few runners have normal priority to cover the reserve and the warm one, an idle reniced runner is replaced
-every 5 s. Surplus runners exit after a delay, reniced ones first.
+A *runner* is a worker process, and a *draining* one finishes its tasks and exits. A *pool* holds the runners of one
+*source* (handler code, such as a plugin) and one `Form` (one task at a time, threads or an event loop). Besides its
+base `slots`, it can have temporary ones: `spares` and `lent`. Its `reserve` is the number kept for short tasks.
+
+A `Form.PROCESS` pool has one runner per slot, plus one that is kept warm. A runner that gets long tasks is *reniced* to
+a lower CPU priority (`is_long`), which cannot be undone. If too few runners have normal priority to cover the reserve
+and the warm one, an idle reniced runner is therefore replaced every 5 s. Surplus runners exit after a delay, reniced
+ones first.
 
 Other pools start when a handler first needs their form, and get the size that `sizing.py` chooses. A source without
 tasks keeps one runner.
@@ -26,7 +31,7 @@ SURPLUS_S = 10.0  # how long a surplus process is kept, because starting one cos
 
 
 class Staffing:
-    """Issues `Start` and `Drain` instructions. Drains are logged with their reasons."""
+    """Appends `Start` and `Drain` instructions to `out`, and logs the reasons for drains. `next_number` creates IDs."""
 
     def __init__(self, next_number: Callable[[], int], log: DecisionLog, out: list[Instruction]) -> None:
         self._next_number, self._log, self._out = next_number, log, out
@@ -37,7 +42,7 @@ class Staffing:
             return
         alive = pool.alive()
         missing = self._wanted(pool) - len(alive)
-        if pool.failed_starts:
+        if pool.failed_starts:  # after a failed start, add only one runner per attempt
             missing = min(missing, 1)
         elif pool.form is Form.IO_PROCESS:
             missing = min(
@@ -75,6 +80,7 @@ class Staffing:
         idle = _idle(alive)
         if idle and now - pool.surplus_since_s >= SURPLUS_S:
             runner = max(idle, key=lambda each: (each.is_long, each.number))
+            # Backdate the surplus, so that the next runner is drained after `SHED_EVERY_S` instead of `SURPLUS_S`.
             pool.surplus_since_s = now - SURPLUS_S + SHED_EVERY_S
             self.drain(runner, f"the pool has {len(alive)} {pool.form} runners, but needs {wanted}", now)
 
@@ -85,11 +91,12 @@ class Staffing:
             self._out.append(Drain(runner=runner.number))
 
     def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool) -> float | None:
-        """Remove a runner. If it exited `early`, return the delay before the pool's next start."""
+        """Remove a runner. If it exited `early`, before it ran a task, return the delay before the next start."""
         del pool.runners[runner.number]
         if not early:
             return None
-        wait_s: float = min(BACK_OFF_S[0] * 2 ** min(pool.failed_starts, 10), BACK_OFF_S[1])
+        initial_s, maximum_s = BACK_OFF_S
+        wait_s: float = min(initial_s * 2 ** min(pool.failed_starts, 10), maximum_s)
         pool.failed_starts += 1
         pool.start_at_s = now + wait_s
         return wait_s

@@ -1,4 +1,8 @@
-"""Creates and maintains the scheduler's pools of runners (core).
+"""Creates and maintains the scheduler's pools of runners.
+
+A *runner* is a worker process or remote worker, and a *draining* one finishes its tasks and exits. A *pool* holds the
+runners of one *source* (handler code, such as a plugin) and one *form* (one task at a time, threads or an event loop).
+Its *reserve* is the number of slots that long tasks may not use. `Labels` classifies handlers as short or long.
 
 It updates each pool's reserve for short tasks, applies the operator's limits, and replaces runners that have grown too
 large or reached `recycle_after`. `sizing.py` chooses the size of I/O pools, and `staffing.py` starts and drains runners
@@ -30,7 +34,7 @@ SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.L
 IO_PROCESSES_FIRST = 4
 STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
 RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # initial memory growth at which a source's runner is replaced
-ABANDONED_MAX = 8  # a process with this many abandoned threads still running is replaced
+ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
 
@@ -60,11 +64,11 @@ class Upkeep:
         self._workers, self._cores = workers, cores
         self._limits = Limits()
         self._staffing = Staffing(next_runner, log, out)
-        self._sizings: dict[Pool, Sizing] = {}
-        self._process_pools: list[Pool] = []
+        self._sizings: dict[Pool, Sizing] = {}  # for the pools of I/O-bound tasks
+        self._process_pools: list[Pool] = []  # the `Form.PROCESS` pools, which share one limit on long tasks
         self._limiters: dict[HandlerQueue, Limiter] = {}
         self._growth_bytes: dict[Source, int] = {}  # memory growth at which a runner is replaced
-        self._handler_count = -1
+        self._handler_count = -1  # the number of handlers when `activate_needed_pools` last looked
 
     # Events.
 
@@ -86,6 +90,7 @@ class Upkeep:
             )
             if form is Form.IO_PROCESS:
                 pool.processes = pool.slots = IO_PROCESSES_FIRST
+            # A new version of a source starts with the size of the old one.
             for previous in [other for other in self.pools.values() if other.source.name == source.name]:
                 if previous.form is form:
                     pool.inherit(previous)
@@ -142,19 +147,24 @@ class Upkeep:
         if samples:
             sizing.measured(samples, count)
             wall_s = sum(sample.wall_s for sample in samples) * count / len(samples)
+            # These runs have already ended, so add them back to get the concurrency at which they ran.
             why = limiter.add(wall_s, count, queue.running + count, now)
         if timed_out:
             why = limiter.timed_out()
         changed = queue.limit != limiter.limit
         queue.limit = limiter.limit
         if why is not None:
+            # `why` has the form "16 -> 32: reason".
             self._log.note(now, f"limit of {queue.handler}", f"concurrency {why.split(':')[0]}", why)
         return changed
 
     def heartbeat(
         self, pool: Pool, runner: RunnerLoad, rss_bytes: int, probe_s: float, abandoned: int, now: float
     ) -> None:
-        """Record a runner's heartbeat, and drain it if its memory has grown or it has abandoned too many threads."""
+        """Record a runner's heartbeat, and drain it if its memory has grown or it has abandoned too many threads.
+
+        `probe_s` is how long its threads wait for the GIL. `abandoned` counts threads that could not be stopped.
+        """
         if runner.rss_start_bytes == 0:
             runner.rss_start_bytes = rss_bytes
         runner.rss_bytes = rss_bytes
@@ -166,6 +176,7 @@ class Upkeep:
         if grown_bytes > allowed_bytes and runner.is_alive:
             self._staffing.drain(runner, f"its memory grew by {grown_bytes >> 20} MB", now)
             # The growth may be a leak, or a model that the first task loaded and that the next runner will load again.
+            # So allow more growth from now on, if there is enough memory.
             if pool.may_add_processes:
                 self._growth_bytes[pool.source] = 2 * grown_bytes
         if abandoned >= ABANDONED_MAX:
@@ -177,11 +188,12 @@ class Upkeep:
         if declared is None or declared.recycle_after is None:
             return
         done = runner.done[handler] = runner.done.get(handler, 0) + tasks
-        spread = 1 + JITTER * (2 * (runner.number * GOLDEN_RATIO % 1) - 1)
+        spread = 1 + JITTER * (2 * (runner.number * GOLDEN_RATIO % 1) - 1)  # between 0.9 and 1.1
         if done >= max(1, int(declared.recycle_after * spread)):
             self._staffing.drain(runner, f"it has run {done} tasks of {handler!r}, which sets recycle_after", now)
 
     def retire(self, runner: RunnerLoad, why: str, now: float) -> None:
+        """Drain a runner, and log `why`."""
         self._staffing.drain(runner, why, now)
 
     def arrived(self, pool: Pool, runner: RunnerLoad) -> None:
@@ -190,10 +202,12 @@ class Upkeep:
         pool.slots += runner.slots
 
     def resized(self, pool: Pool, runner: RunnerLoad, slots: int) -> None:
+        """Record that a remote runner has changed its number of slots."""
         pool.slots += slots - runner.slots
         pool.resize(runner, slots)
 
     def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool, why: str) -> None:
+        """Remove a runner that has exited. If it exited `early`, before it ran a task, the next start is delayed."""
         if pool.source.is_remote:
             pool.slots -= runner.slots
         was_draining = runner.state is RunnerState.DRAINING
@@ -204,6 +218,7 @@ class Upkeep:
             self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "the runner exited")
 
     def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
+        """Apply new readings of memory use and CPU pressure, and log the resulting decisions."""
         long_slots = max((pool.long_slots for pool in self._process_pools), default=1)
         for decision, why in self.pressure.gauges(memory_share, cpu_pressure, long_slots, now):
             self._log.note(now, "node", decision, why)
@@ -211,7 +226,7 @@ class Upkeep:
     # Periodic work.
 
     def activate_needed_pools(self) -> None:
-        """Activate those pools of a warm source that its handlers need."""
+        """Activate the pools that the loaded handlers need, if their source starts runners ahead of tasks."""
         if len(self._handlers) != self._handler_count:
             self._handler_count = len(self._handlers)
             for name, handler in list(self._handlers.items()):
@@ -225,7 +240,8 @@ class Upkeep:
         for pool in self.pools.values():
             if pool.arrivals.turn(now):
                 self._reserve(pool, now)
-                # Only admitted tasks arrive. A bounded part of the backlog outside stands for the remaining demand.
+                # `arrivals` sees only the tasks that the executor has accepted. Add a bounded part of the backlog that
+                # waits outside it, so that the next reserve reflects that demand too.
                 for lane, outside in pool.outside.items():
                     pool.arrivals.add(min(outside.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
             sizing = self._sizings.get(pool)
@@ -260,6 +276,7 @@ class Upkeep:
             self._limiters = {queue: limiter for queue, limiter in self._limiters.items() if queue in kept}
 
     def _reserve(self, pool: Pool, now: float) -> None:
+        """Recompute the pool's reserve from the rates at which short and long work arrives."""
         before = pool.reserve
         pool.reserve = reserve(slots=pool.slots, short=pool.arrivals.short, long=pool.arrivals.long)
         if pool.source.is_remote and (pool.slots < 2 or not pool.arrivals.short):

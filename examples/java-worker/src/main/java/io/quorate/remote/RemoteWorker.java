@@ -33,8 +33,13 @@ import java.util.concurrent.TimeUnit;
 /**
  * Runs the handlers of a jar for a node, in this JVM.
  *
- * <p>The protocol is defined in workers.proto. A task must not outlive its lease, but Java cannot kill a thread. So the
- * task is interrupted a second before its lease ends, and the JVM exits if it is still running at the end.
+ * <p>The worker opens a gRPC stream to the node (see workers.proto), receives tasks over it, and runs each on one of a
+ * fixed number of threads. It sends a heartbeat every second, and reconnects when the stream ends.
+ *
+ * <p>Some tasks need a <em>lease</em>: a numbered, time-limited permission to run, which the node renews in its replies
+ * to heartbeats. Once the lease ends, the task may run elsewhere, so it must have stopped here. Java cannot kill a
+ * thread, so the task is interrupted a second before its lease ends, and the JVM exits if it is still running at the
+ * end.
  */
 public final class RemoteWorker {
     private static final int MESSAGE_BYTES_MAX = 16 << 20;
@@ -52,22 +57,24 @@ public final class RemoteWorker {
     private final String node;
     private final String token;
     private final ChannelCredentials credentials;
-    private final Map<String, Call> calls = new HashMap<>();
+    private final Map<String, Call> calls = new HashMap<>(); // the handlers, by name
     private final CountDownLatch ended = new CountDownLatch(1);
 
     // The following fields are guarded by `this`.
     private final OutgoingMessages outgoing;
     private final Map<Long, Run> runs = new HashMap<>(); // received and unfinished tasks, by number
-    private final ArrayDeque<Run> queue = new ArrayDeque<>();
+    private final ArrayDeque<Run> queue = new ArrayDeque<>(); // tasks that wait for a thread
     private final Map<Long, Long> beats = new HashMap<>(); // the send time of each heartbeat, by number
     private long acknowledgedBeatNanos; // the send time of the last acknowledged heartbeat
-    private long lease;
+    private long lease; // the number of the current lease, or 0 for none
     private long leaseEndNanos;
-    private boolean isWelcome; // this field and the next three describe the current stream
-    private boolean isDrained;
-    private boolean isBroken;
+    private boolean isLeaving; // stop() has been called
+
+    // The state of the current stream, also guarded by `this`.
+    private boolean isWelcome; // the node has accepted this worker's hello
+    private boolean isDrained; // the node will send no more tasks
+    private boolean isBroken; // the stream has ended, normally or not
     private Status streamStatus;
-    private boolean isLeaving;
 
     /** Creates a worker for the node at "host:port". {@code token} may be null. */
     public RemoteWorker(String node, Jar jar, int slots, String token, ChannelCredentials credentials) {
@@ -107,6 +114,7 @@ public final class RemoteWorker {
                     if (isLeaving) {
                         return null;
                     }
+                    // Back off exponentially, but start again from the minimum after a stream that lasted.
                     waitMs = System.nanoTime() - startedNanos > 5 * SECOND
                             ? RECONNECT_MIN_MS
                             : Math.min(2 * waitMs, RECONNECT_MAX_MS);
@@ -169,6 +177,7 @@ public final class RemoteWorker {
             List<FromWorker> messages;
             synchronized (this) {
                 long untilBeatMs = (beatNanos - System.nanoTime()) / 1_000_000;
+                // Sleep until the stream is over, or a message, a heartbeat or the Leaving notice must be sent.
                 while (!isBroken
                         && !outgoing.hasPending()
                         && !isFinished()
@@ -239,8 +248,9 @@ public final class RemoteWorker {
         }
     }
 
+    /** Applies one message from the node. The caller holds the lock. */
     private void handle(ToWorker message) {
-        outgoing.acknowledge(message.getHeard());
+        outgoing.acknowledge(message.getHeard()); // `heard` says which outcomes the node has received
         switch (message.getWordCase()) {
             case WELCOME -> {
                 isWelcome = true;
@@ -296,7 +306,7 @@ public final class RemoteWorker {
         }
     }
 
-    /** Runs tasks sequentially on the current thread. */
+    /** Runs tasks sequentially on the current thread. A {@link Seat} calls handlers on one thread and can stop them. */
     private void serveSeat(long number) {
         Seat seat = new Seat(number, (ignored, run, done, total, note) -> report(run, done, total, note));
         while (true) {
@@ -310,6 +320,7 @@ public final class RemoteWorker {
                     : run.execute(call);
             synchronized (this) {
                 if (!run.isDropped) {
+                    // An interrupted handler throws, so report the reason for the interrupt instead of a failure.
                     if (run.stopped != null && end.getStatus() == TaskEnd.Status.FAILED) {
                         end.setStatus(run.stopped);
                         if (run.stopped == TaskEnd.Status.TIMED_OUT) {
@@ -324,6 +335,7 @@ public final class RemoteWorker {
         }
     }
 
+    /** Waits for the next task that may start, and assigns it to the seat. */
     private synchronized Run next(Seat seat) {
         while (true) {
             Run run = queue.poll();
@@ -347,6 +359,7 @@ public final class RemoteWorker {
         }
     }
 
+    /** Queues a handler's progress report for the node. A total of NaN means unknown. */
     private synchronized void report(long number, double done, double total, String note) {
         if (runs.containsKey(number)) {
             TaskProgress.Builder progress = TaskProgress.newBuilder().setNumber(number).setDone(done).setNote(note);
@@ -385,6 +398,7 @@ public final class RemoteWorker {
         }
     }
 
+    /** Returns whether this is the current lease, and more than a second of it is left. */
     private boolean isHeld(long needed) {
         return needed == lease && leaseEndNanos - System.nanoTime() > SECOND;
     }
@@ -395,6 +409,7 @@ public final class RemoteWorker {
         thread.start();
     }
 
+    /** Converts the options that a handler declares in the jar to the message that announces it to the node. */
     private static HandlerTerms terms(Map<?, ?> declared) {
         HandlerTerms.Builder terms = HandlerTerms.newBuilder()
                 .setName((String) declared.get("name"))

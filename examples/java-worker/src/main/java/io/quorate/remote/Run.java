@@ -11,18 +11,23 @@ import java.lang.management.ThreadMXBean;
 import java.util.Arrays;
 import java.util.List;
 
-/** One run of a task. Every method except {@link #execute} requires the worker's lock. */
+/**
+ * One run of a task that a node has sent to {@link RemoteWorker}.
+ *
+ * <p>If the task "is a question", the handler's check is called instead of the handler, and answers whether the task's
+ * side effect has already happened. Every method except {@link #execute} requires the worker's lock.
+ */
 final class Run {
     private static final ThreadMXBean CLOCKS = ManagementFactory.getThreadMXBean();
 
     final TaskRun task;
     private final long expiresNanos; // if the task has an expiry, it must not start after this time
-    Seat seat; // set while the task runs
+    Seat seat; // calls the handler on one of the worker's threads; null until the task starts
     long deadlineNanos; // set while the task runs; 0 means no time limit
     TaskEnd.Status stopped; // the reason for a stop request, or null
     boolean isDropped; // its outcome must not be reported
 
-    /** Creates a run whose expiry is counted from {@code acknowledgedBeatNanos}. */
+    /** Counts the expiry from when the last acknowledged heartbeat was sent, so that network delay cannot extend it. */
     Run(TaskRun task, long acknowledgedBeatNanos) {
         this.task = task;
         this.expiresNanos = acknowledgedBeatNanos + (long) (task.getExpiresInS() * 1e9);
@@ -42,7 +47,7 @@ final class Run {
         }
     }
 
-    /** Runs the task on its slot's thread, and returns the outcome. */
+    /** Runs the task on its seat's thread, and returns the outcome. */
     TaskEnd.Builder execute(Call call) {
         long started = System.nanoTime();
         if (task.hasExpiresInS() && started - expiresNanos >= 0) {
@@ -67,7 +72,8 @@ final class Run {
                 .setCpuS((CLOCKS.getCurrentThreadCpuTime() - startedCpu) / 1e9);
         if (outcome != null) {
             byte[] data = Arrays.copyOfRange(outcome, 1, outcome.length);
-            switch (outcome[0]) { // the tag; see Seat.run
+            // The first byte is 0 for a result, 1 for [result, printed output], and 2 for a failure.
+            switch (outcome[0]) {
                 case 0 -> succeed(end, data);
                 case 1 -> {
                     List<?> values = (List<?>) Payload.decode(data);
@@ -82,6 +88,7 @@ final class Run {
         return end;
     }
 
+    /** Stores the handler's encoded result, or the [answer, reason] of a check. */
     private void succeed(TaskEnd.Builder end, byte[] result) {
         if (task.getIsQuestion()) {
             List<?> fields = (List<?>) Payload.decode(result);
@@ -91,6 +98,7 @@ final class Run {
         }
     }
 
+    /** Stores a failure: [message, stack trace, exception classes, retry delay, is permanent, printed output]. */
     private static void fail(TaskEnd.Builder end, List<?> fields) {
         end.setStatus(TaskEnd.Status.FAILED).setError((String) fields.get(0)).setTraceback((String) fields.get(1));
         for (Object name : (List<?>) fields.get(2)) {
