@@ -1,6 +1,12 @@
-"""Holds records that cannot be dispatched because their key is claimed by another session, in doubt, or in flight.
+"""Holds Kafka records whose tasks cannot be dispatched for now, until they can be or need not be.
 
-They wait outside their queues, and the local replica of the ledger is polled for them, which costs no network traffic.
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome.
+
+A record is held while another session has claimed its key, while the key is *in doubt* (an operator must decide whether
+it took effect), or while the key is already in flight. Held records wait outside their queues. The local replica of the
+ledger is polled for them, which costs no network traffic.
 """
 
 from __future__ import annotations
@@ -15,17 +21,18 @@ from quorate.consensus import Claim, ClaimState
 
 POLL_S = 0.05
 POLL_KEYS_MAX = 500
-HELD_RECORD_BYTES = 400
+HELD_RECORD_BYTES = 400  # the estimated memory per held key
 
-Entry = tuple[RecordPlace, int]  # a record's place and offset
+Entry = tuple[RecordPlace, int]  # a record's queue and partition, and its offset
 
 
 def blocked_keys(claims: Collection[Claim], ledger: Ledger, *, own_is_free: bool) -> set[int]:
     """Return the keys that are in doubt or held by an open session.
 
-    With `own_is_free`, claims of this node's session do not count, because `TaskLife` resolves those itself.
+    With `own_is_free`, claims of this node's session do not count, because the code that runs claimed tasks
+    (`TaskLife`) resolves those itself.
     """
-    active = [claim for claim in claims if claim.standing()]
+    active = [claim for claim in claims if claim.standing()]  # held or in doubt
     if not active:
         return set()
     holders = {session.number for session in ledger.sessions() if session.open}
@@ -35,7 +42,11 @@ def blocked_keys(claims: Collection[Claim], ledger: Ledger, *, own_is_free: bool
 
 
 class HeldRecords:
-    """Held records by key. Those in doubt are only polled after some doubt has been resolved."""
+    """Held records by key. Those in doubt are only polled after some doubt has been resolved.
+
+    Attributes:
+        counts: The number of held records in each queue and partition.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -50,6 +61,7 @@ class HeldRecords:
 
     @property
     def next_poll_s(self) -> float | None:
+        """When `poll` is next due, or None if nothing is being polled."""
         return self._poll_s if self._polled else None
 
     def in_doubt(self) -> Counter[RecordPlace]:
@@ -71,6 +83,7 @@ class HeldRecords:
                 by_key.pop(key, None)
 
     def close(self, assignment: int) -> None:
+        """Forget the records of an assignment (one period of owning a partition) that has ended."""
         self.discard([*self._polled, *self._in_doubt], lambda entry: entry[0].assignment == assignment)
 
     def poll(self, is_busy: Callable[[int], bool], now: float) -> tuple[list[Entry], list[Entry]]:
@@ -81,8 +94,10 @@ class HeldRecords:
         if now < self._poll_s or not self:
             return [], []
         self._poll_s = now + POLL_S
+        # The ledger's counter of resolved doubts has changed, so poll the keys in doubt again.
         if (ended := self._ledger.doubts_ended()) != self._doubts_ended:
             self._doubts_ended, self._polled, self._in_doubt = ended, self._polled | self._in_doubt, {}
+        # Keys that stay blocked are inserted again at the end, so all keys get their turn.
         keys = list(islice(self._polled, POLL_KEYS_MAX))
         claims = self._ledger.claims_among(keys)  # first, because a claim disappears when its key is executed
         blocked = blocked_keys(claims, self._ledger, own_is_free=True)

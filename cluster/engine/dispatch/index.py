@@ -1,5 +1,9 @@
 """The index of all unfinished tasks in the partitions that a node owns, and the cache of their bodies.
 
+A *queue* is the tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant. An
+*assignment* is one numbered period in which this node owns a partition. An unfinished (*open*) task is either *waiting*
+or *taken* by the dispatcher, which later completes it or gives it back. A task's *body* is its record's key and value.
+
 The index has a `Subqueue` for each queue and partition, in which a waiting task costs a few bits or bytes of a roaring
 bitmap. Bodies are cached as they are scanned. When the cache is full, they are dropped from the tails of the deepest
 queues, so a short queue never waits for Kafka. Dropped bodies are read again in ranges, shortly before the dispatcher
@@ -38,6 +42,8 @@ class Index:
         waiting: The number of waiting tasks by handler and kind.
         woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies, in the order in which they asked.
+        cache_bytes: The budget of the body cache.
+        cached_bytes: Its current size.
     """
 
     def __init__(self, cache_bytes: int) -> None:
@@ -48,7 +54,7 @@ class Index:
         self.to_prefetch: dict[Subqueue, None] = {}
         self.cache_bytes, self.cached_bytes = cache_bytes, 0
         self._to_claim: dict[int, BitMap64] = {}  # by assignment: offsets that another node may have started
-        self._evict_s = float("-inf")
+        self._evict_s = float("-inf")  # no eviction is tried before this time
 
     def subqueues(self) -> Iterator[Subqueue]:
         return (subqueue for partition in self.partitions.values() for subqueue in partition.subqueues.values())
@@ -66,7 +72,7 @@ class Index:
         return sum(subqueue.waiting for subqueue in self.subqueues_of(queue))
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
-        """Return a copy of the unfinished offsets of a handler and a tenant's digest. An empty one matches all."""
+        """Return a copy of the unfinished offsets of a handler and tenant digest. "" for either matches all."""
         found: dict[PartitionId, BitMap64] = {}
         for subqueue in self.subqueues():
             queue, topic, number, *_ = subqueue.place
@@ -83,6 +89,7 @@ class Index:
         )
 
     def open(self, opened: Opened, now: float) -> None:
+        """Add a newly owned partition, with the unfinished offsets in the checkpoint that an owner saved, if any."""
         partition = self.partitions[opened.partition.assignment] = Partition(opened, now)
         if opened.checkpoint is None:
             return
@@ -98,6 +105,7 @@ class Index:
         partition.advance(opened.checkpoint.position, opened.checkpoint.finished_bytes + partition.live_bytes())
 
     def close(self, assignment: int) -> None:
+        """Drop a partition that this node no longer owns, with all its tasks."""
         partition = self.partitions.get(assignment)
         if partition is not None:
             for subqueue in list(partition.subqueues.values()):
@@ -107,6 +115,7 @@ class Index:
             self._to_claim.pop(assignment, None)
 
     def add(self, scanned: Scanned, now: float) -> None:
+        """Add the records that the scan of a partition has just read, as waiting tasks."""
         partition = self.partitions.get(scanned.partition.assignment)
         if partition is None:
             return
@@ -125,16 +134,17 @@ class Index:
         self.trim_cache(now)
 
     def oldest_variant(self, queue: QueueId) -> QueueId:
-        """Return `queue`, or the one that differs only in `expires` if its tasks are older: expiry is not a priority."""
+        """Return `queue`, or its twin if the twin's cached tasks are older.
+
+        Tasks with and without an expiry time form twin queues that differ only in `expires`. Neither has priority.
+        """
         if len(self.queues.get((queue.handler, queue.priority), ())) < 2:
             return queue
         subqueues = (*self.subqueues_of(queue), *self.subqueues_of(queue._replace(expires=not queue.expires)))
         oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
-        return (
-            queue
-            if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue))
-            else oldest.place.queue
-        )
+        if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue)):
+            return queue
+        return oldest.place.queue
 
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached."""
@@ -143,22 +153,22 @@ class Index:
         records = None
         if ready:
             subqueue = min(ready, key=attrgetter("since_ms"))
-            stored_s, cached_bytes = now - max(0, wall_ms - subqueue.since_ms) / 1000, subqueue.cached_bytes
+            stored_s = now - max(0, wall_ms - subqueue.since_ms) / 1000  # `since_ms` on the monotonic clock
+            cached_bytes = subqueue.cached_bytes
             _, offsets, keys, values = subqueue.take(count, bytes_max)
             self.cached_bytes += subqueue.cached_bytes - cached_bytes
             self._count(subqueue, -len(offsets))
-            partition, to_claim = (
-                self.partitions[subqueue.place.assignment],
-                self._to_claim.get(subqueue.place.assignment),
-            )
+            partition = self.partitions[subqueue.place.assignment]
+            # A task that another node or a dead owner may have started must be claimed in the ledger before it runs.
+            to_claim = self._to_claim.get(subqueue.place.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
             suspect_below = partition.end if subqueue.suspects > 0 else 0
             records = RawRecords(subqueue.place, keys, values, offsets, must_claim, suspect_below, stored_s)
         for subqueue in subqueues:
-            subqueue.read_ahead, subqueue.used_s = (
-                max(READ_AHEAD[0], subqueue.read_ahead // 2, min(4 * count, READ_AHEAD[1])),
-                now,
-            )
+            # Keep four takes of this size cached. When demand falls, the read-ahead at most halves each time.
+            least, greatest = READ_AHEAD
+            subqueue.read_ahead = max(least, subqueue.read_ahead // 2, min(4 * count, greatest))
+            subqueue.used_s = now
             if subqueue.uncached:
                 self.to_prefetch[subqueue] = None
         return records
@@ -186,14 +196,17 @@ class Index:
                 self._forget(partition, subqueue)
 
     def remove(self, place: RecordPlace, offsets: Sequence[int]) -> None:
-        """Finish records whether or not they were taken, because their keys are executed or copies replace them."""
+        """Finish records whether or not they were taken, because their tasks have ended or copies replace them."""
         subqueue = self.subqueue(place)
         if subqueue is not None:
             self.take_waiting(subqueue, offsets)
             self.complete(place, offsets)
 
     def give_back(self, place: RecordPlace, offsets: Sequence[int], *, must_claim: bool = False) -> None:
-        """Let tasks that were taken wait again, in their original order."""
+        """Let tasks that were taken wait again, in their original order.
+
+        With `must_claim`, another node may have started them, so they run only once the ledger grants a claim.
+        """
         subqueue = self.subqueue(place)
         if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
             subqueue.uncached |= returned
@@ -209,7 +222,10 @@ class Index:
             self._fill(subqueue, among(group, subqueue.uncached), now)
 
     def fill(self, subqueue: Subqueue, fetched: Fetched, now: float) -> Vanished | None:
-        """Cache bodies that were read for a subqueue. Other active subqueues keep theirs from the same range."""
+        """Cache bodies that were read for a subqueue. Other active subqueues keep theirs from the same range.
+
+        Tasks that Kafka no longer has are removed from the index, and reported as `Vanished`.
+        """
         partition = self.partitions.get(subqueue.place.assignment)
         if partition is None:
             return None
@@ -251,8 +267,10 @@ class Index:
             self.woken[group.queue] = None
 
     def _subqueue(self, partition: Partition, queue: QueueId, now: float) -> Subqueue:
+        """Return the queue's subqueue in a partition, creating it if necessary."""
         subqueue = partition.subqueues.get(queue)
         if subqueue is None:
+            # No owner died with running tasks if the handover was graceful, or if all inherited tasks are finished.
             suspects = 0 if partition.is_clean or partition.oldest >= partition.end else SUSPECTS_MAX
             subqueue = partition.subqueues[queue] = Subqueue(
                 RecordPlace(queue, *partition.id), suspects=suspects, now=now
@@ -273,6 +291,7 @@ class Index:
         self.to_prefetch.pop(subqueue, None)
 
     def _count(self, subqueue: Subqueue, change: int) -> None:
+        """Adjust `waiting` by `change` tasks, and wake the queue if it has gained some."""
         queue = subqueue.place.queue
         handler_kind = queue.handler, queue.kind
         self.waiting[handler_kind] += change

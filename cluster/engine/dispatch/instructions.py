@@ -1,6 +1,11 @@
-"""The interface between `TaskQueues` (`task_queues.py`) and the flow thread that drives it.
+"""The interface between `TaskQueues`, which decides which tasks to start, and the thread that performs its I/O.
 
 It consists of the instructions that `TaskQueues` returns, and the protocols through which it reads the node's state.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *queue* is the tasks with the same handler, kind (a named subset of the handler's tasks), priority and
+tenant. A record is *completed* when its offset may be committed, and *given back* when it is to be dispatched again.
 """
 
 from __future__ import annotations
@@ -16,7 +21,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
 from quorate.consensus import Claim, SessionView
 
-Origin = tuple[Source, int]
+Origin = tuple[Source, int]  # identifies one period of owning a partition, or one loan of tasks from another node
 
 
 class Deliver(NamedTuple):
@@ -34,7 +39,7 @@ class Discard(NamedTuple):
 
 
 class Copy(NamedTuple):
-    """Write `values` to the task topic with `acks=all`, and then call `copied`.
+    """Write `values` to the task topic with `acks=all`, and then call `TaskQueues.copied`.
 
     They replace the records at `offsets`. `partition` is None if each goes to the partition of its key.
     """
@@ -66,7 +71,11 @@ class Propose(NamedTuple):
 
 
 class TierResult(NamedTuple):
-    """Report to the delayer that due tasks are finished, or are to be written to the task topic."""
+    """Report on delayed tasks that became due, to the reader of the delay topic (*tier*) that offered them.
+
+    They are either finished, or are to be written to the task topic. `was_dispatched` is false if the node had no free
+    slot for them or could not run them.
+    """
 
     place: RecordPlace
     offsets: Sequence[int]
@@ -85,7 +94,7 @@ Instruction = Deliver | Discard | Copy | Revoke | Send | Propose | TierResult | 
 
 
 class Ledger(Protocol):
-    """The reads of the local replica that dispatching needs. `KeyService` provides them."""
+    """The reads of the local replica that dispatching needs. `KeyService`, the ledger's client, provides them."""
 
     @property
     def session(self) -> int | None: ...
@@ -96,19 +105,24 @@ class Ledger(Protocol):
 
     def sessions(self) -> list[SessionView]: ...
 
-    def doubts_ended(self) -> int: ...
+    def doubts_ended(self) -> int:
+        """Return a counter that increases whenever a task of unknown outcome (*in doubt*) is resolved."""
 
 
 class Slots(Protocol):
     """The executor's free capacity. `quorate.executor.Capacity` provides it."""
 
-    def room(self, handler: str, kind: str) -> int: ...
+    def room(self, handler: str, kind: str) -> int:
+        """Return how many more tasks could start now."""
 
-    def reserve(self, handler: str, kind: str, count: int) -> None: ...
+    def reserve(self, handler: str, kind: str, count: int) -> None:
+        """Subtract tasks that are about to start from the free capacity."""
 
-    def mean_s(self, handler: str, kind: str) -> float: ...
+    def mean_s(self, handler: str, kind: str) -> float:
+        """Return the expected run time of one task."""
 
-    def group(self, handler: str, kind: str) -> Hashable: ...
+    def group(self, handler: str, kind: str) -> Hashable:
+        """Return a value that is equal for tasks that compete for the same slots."""
 
     def is_long(self, handler: str, kind: str) -> bool: ...
 
@@ -120,7 +134,8 @@ class NodeState(Protocol):
     def rules(self) -> OperatorRules: ...
 
     @property
-    def orders(self) -> OrderTable: ...
+    def orders(self) -> OrderTable:
+        """The table that says in which order the tasks that share an order key run."""
 
     @property
     def in_flight(self) -> Container[int]:
@@ -138,7 +153,7 @@ class NodeState(Protocol):
         """Return whether this node has the queue's handler, in a version that should take its tasks."""
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
-        """Return the rename that applies to a handler which no node has, and the new handler's lane."""
+        """Return the rename that applies to a handler which no node has, and the new handler's lane (cost class)."""
 
     def cancellations(self) -> int:
         """Return a number that changes whenever tasks are cancelled."""

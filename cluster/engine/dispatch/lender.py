@@ -1,5 +1,14 @@
 """Offers this node's waiting tasks to other nodes, and tracks the loans. `borrower.py` is the other side.
 
+A *loan* is a batch of tasks that the owner of a Kafka partition passes to a node with free workers. The owner sends
+`Offers`, a borrower sends an `Ask`, and the owner answers with a `Loan`. The borrower then reports with `Holding`
+(still working) and `Settle` (finished or returned). The *index* is a node's in-memory record of the unfinished tasks in
+the Kafka partitions that it owns.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome.
+
 A borrower claims every task before it starts it. So the owner may take a loan back whenever the borrower falls silent:
 the tasks are claimed again, and the ledger decides who runs them.
 """
@@ -42,7 +51,7 @@ class _OpenLoan:
 
     place: RecordPlace
     keys: dict[int, int]
-    confirmed_s: float
+    confirmed_s: float  # when the borrower was last heard from
     finished: dict[int, int] = field(default_factory=dict)
 
 
@@ -51,10 +60,11 @@ class Lender:
 
     def __init__(self, index: Index, ledger: Ledger, node: NodeState) -> None:
         self._index, self._ledger, self._node = index, ledger, node
-        self._loans: dict[tuple[str, int], _OpenLoan] = {}
+        self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
         self.keys: Counter[int] = Counter()
-        self._waiting_before: Collection[QueueId] = ()
+        self._waiting_before: Collection[QueueId] = ()  # the queues that had tasks at the previous `offer`
         self._offered: set[QueueId] = set()
+        # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
         self._next_offer_s = self._repeat_s = self._settle_s = 0.0
         self._has_unoffered = False
 
@@ -65,6 +75,7 @@ class Lender:
 
     @property
     def is_settling(self) -> bool:
+        """Whether finished tasks are waiting for `settle` to complete them."""
         return any(open_loan.finished for open_loan in self._loans.values())
 
     def has_lent(self, peer: str, number: int) -> bool:
@@ -76,10 +87,12 @@ class Lender:
             self._waiting_before, self._has_unoffered = (), False
             return []
         if now < self._next_offer_s:
-            self._has_unoffered |= bool(self._index.waiting.keys() - {queue[:2] for queue in self._offered})
+            offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
+            self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
         peers, is_due = self._node.peers(), now >= self._repeat_s
         waiting = self._waiting(rotate=is_due) if peers else {}
+        # A queue that has only just got tasks is left to this node, unless this node cannot run it.
         offers = {
             queue: tasks
             for queue, tasks in waiting.items()
@@ -99,9 +112,9 @@ class Lender:
         """Answer a request with these records, which have been taken from the index."""
         if records is None or not keys:
             self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
-            return Send(peer, encode_message(Loan(ask.number, 0)))
+            return Send(peer, encode_message(Loan(ask.number, remaining=0)))
         place, group = records.place, self._index.queues[ask.queue.handler, ask.queue.priority]
-        group[ask.queue] = group.pop(ask.queue)
+        group[ask.queue] = group.pop(ask.queue)  # move it to the back, so that other queues are offered first
         self._loans[peer, ask.number] = _OpenLoan(place, dict(zip(records.offsets, keys, strict=True)), now)
         self.keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
@@ -113,6 +126,7 @@ class Lender:
         return Send(peer, encode_message(loan))
 
     def receive(self, peer: str, message: Settle | Holding, now: float) -> None:
+        """Apply a borrower's report: note that it is alive, record finished tasks, and take back returned ones."""
         if isinstance(message, Holding):
             for number in message.numbers:
                 if (peer, number) in self._loans:
@@ -149,6 +163,7 @@ class Lender:
                 del self._loans[name]
 
     def keys_from(self, assignment: int) -> list[int]:
+        """Return the lent keys that came from one assignment, which is one period of owning a partition."""
         loans = (open_loan for open_loan in self._loans.values() if open_loan.place.assignment == assignment)
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 
@@ -171,9 +186,9 @@ class Lender:
                 tasks = 0 if queue == UNREADABLE or self._node.is_paused(queue) else self._index.waiting_in(queue)
                 if tasks:
                     found[queue] = tasks
-                    bytes_left -= len(header_of(queue)) + 5
+                    bytes_left -= len(header_of(queue)) + 5  # its approximate size in the message
                 if rotate or not tasks:
-                    group[queue] = group.pop(queue)
+                    group[queue] = group.pop(queue)  # move it to the back
             if rotate:
                 groups[name] = groups.pop(name)
             if bytes_left < 0:

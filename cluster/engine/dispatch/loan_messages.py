@@ -1,5 +1,8 @@
 """The messages with which nodes lend tasks to each other. Any of them may be lost.
 
+The owner of a Kafka partition sends `Offers`. A node with free workers (the borrower) sends an `Ask`, receives a `Loan`
+of tasks, and reports on it with `Holding` and `Settle`.
+
 Each is a msgpack array of a tag and the message's fields. A receiver ignores unknown tags and further fields, so that
 later versions can add both.
 """
@@ -16,7 +19,7 @@ from quorate.cluster.values.formats.log_record import decode_queue
 from quorate.cluster.values.log.queues import QueueId
 
 COUNT_MAX = 2**63 - 1  # as for Kafka's offsets
-STATUS_EVERY_S = 0.5
+STATUS_EVERY_S = 0.5  # how often `Offers` and `Holding` are repeated
 SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is over
 
 
@@ -38,6 +41,9 @@ class Loan(NamedTuple):
     """An owner's answer to an `Ask`, possibly without any task.
 
     `remaining` tasks of the queue can still be asked for. Without `values`, the borrower reads them from Kafka.
+
+    Tasks below the offset `suspect_below` may have been running when a previous owner died. `waited_ms` is how long ago
+    the first task was stored.
     """
 
     number: int
@@ -100,5 +106,6 @@ def _message(fields: Any) -> Message | None:
 
 
 def _are_counts(numbers: Any) -> bool:
+    """Return whether `numbers` is a list of integers from 0 to `COUNT_MAX`."""
     is_typed = isinstance(numbers, list) and {*map(type, numbers)} <= {int}
     return is_typed and min(numbers, default=0) >= 0 and max(numbers, default=0) <= COUNT_MAX

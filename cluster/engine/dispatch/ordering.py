@@ -1,5 +1,10 @@
 """Keeps tasks with an order key from being dispatched or lent before their turn.
 
+An *order key* is a user's value whose tasks run one at a time, in submit order. A *key* is a task's integer ID. The
+*ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a node's leased membership) the right
+to run a key, and a *mark* records the key as *executed*: finished, with any outcome. The *index* is a node's in-memory
+record of the unfinished tasks in the Kafka partitions that it owns.
+
 An *order* is the list of the tasks that share an order key. It is stored in the ledger (`tables/task_order.py`), and
 only its *head*, the first unfinished task, may start. A record that is taken from the index too early waits here,
 outside its queue, so it delays no other order. Only the head of each order is watched. When it is executed, the record
@@ -36,7 +41,7 @@ CACHE_SHARE = 1 / 8  # of the body cache's budget; further bodies are read from 
 
 
 class _BlockedRecord(NamedTuple):
-    """A record that waits for its turn. `value` is empty if the body was dropped."""
+    """A record that waits for its turn. `order` identifies its order. `value` is empty if the body was dropped."""
 
     order: int
     key: int
@@ -55,10 +60,13 @@ class Ordering:
         self._index, self._ledger, self._table = index, ledger, table
         self._records: dict[RecordPlace, dict[int, _BlockedRecord]] = {}  # by offset, roughly oldest first
         self._locations: dict[int, list[tuple[RecordPlace, int]]] = {}  # by key
-        self._orders: Counter[int] = Counter()
+        self._orders: Counter[int] = Counter()  # the number of waiting records by order
         self._heads: dict[int, int] = {}  # by order
-        self._unstable: set[int] = set()  # orders whose head can change without being executed
-        self._unconfirmed: dict[tuple[int, int], float] = {}  # pairs of order and key, and since when
+        self._unstable: set[int] = set()  # orders whose head can change without being executed; reread at each poll
+        # By order and key, since when a record has waited whose submit has not confirmed it in the table. A submit
+        # confirms its key once Kafka has the record, and only a confirmed key may start.
+        self._unconfirmed: dict[tuple[int, int], float] = {}
+        # Times of the last change, the next poll and the next review.
         self._changed_s = self._poll_s = self._review_s = 0.0
         self.cached_bytes = 0
 
@@ -70,7 +78,7 @@ class Ordering:
         return self._poll_s if self._locations else None
 
     def waiting_in(self, place: RecordPlace) -> tuple[int, int]:
-        """Return how many records of a subqueue wait here, and when the oldest was submitted."""
+        """Return how many records of one queue and partition wait here, and when the oldest was submitted."""
         records = self._records.get(place)
         return (len(records), next(iter(records.values())).submitted_ms) if records else (0, 0)
 
@@ -82,6 +90,7 @@ class Ordering:
         records = self._hold_back_early(records, now)
         if records.offsets or (more := self._index.take(queue, LOOKAHEAD, bytes_max, now, wall_ms)) is None:
             return records
+        # All of the first batch had to wait. Look further ahead, and put back what exceeds `count`.
         more = self._hold_back_early(more, now)
         surplus = RecordGroup(queue, more.offsets[count:], more.keys[count:], more.values[count:])
         self._index.restore(more.place, surplus, now)
@@ -106,6 +115,7 @@ class Ordering:
         return removed
 
     def close(self, assignment: int) -> None:
+        """Forget the records of an assignment (one period of owning a partition) that has ended."""
         for place in [place for place in self._records if place.assignment == assignment]:
             self.remove(place, list(self._records[place]))
 
@@ -118,6 +128,7 @@ class Ordering:
         """Return the records whose turn has come to the index, and complete those whose keys are executed."""
         if now < self._poll_s or not self._locations:
             return []
+        # The orders whose head has been executed.
         moved = compress(self._heads, self._ledger.executed(list(self._heads.values())))
         heads = [self._refresh_head(order) for order in {*moved, *self._unstable}]
         for place, records in self._remove_keys(heads).items():
@@ -128,10 +139,12 @@ class Ordering:
             )
             if rows:
                 self._index.restore(place, RecordGroup(place.queue, *zip(*rows, strict=True)), now)
+        # Back off with the time since the last change, and poll less often the more orders there are.
         self._poll_s = now + min(max(POLL_S[0], (now - self._changed_s) / 10), POLL_S[1]) + self._poll_cost_s()
         return self._review(now) if now >= self._review_s else []
 
     def _poll_cost_s(self) -> float:
+        """Return the pause that is added between two polls for the watched orders."""
         return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_UNSTABLE_ORDER * len(self._unstable)
 
     def _review(self, now: float) -> list[Propose]:
@@ -152,19 +165,20 @@ class Ordering:
     def _hold_back_early(self, records: RawRecords, now: float) -> RawRecords:
         """Keep the records that must wait, and return the others. Damaged records pass, to be dead-lettered."""
         keys, positions = keys_or_zeros(records.keys), []
-        state = cache(self._head_and_keys)
+        head_and_keys = cache(self._head_and_keys)
         for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
             try:
                 envelope = decode_envelope(value)
                 order = envelope.order if key else 0
             except RecordError:
                 order = 0
-            if not order or (head := state(order)[0]) == key:
+            if not order or (head := head_and_keys(order)[0]) == key:
                 positions.append(at)
                 continue
             self._add(records.place, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
             self._start_watching(order, head)
-            if key not in state(order)[1]:
+            _, listed = head_and_keys(order)
+            if key not in listed:  # the table lists an unconfirmed key negated, if at all
                 self._unconfirmed.setdefault((order, key), now)
                 self.hurry(now)
         return records.only(positions)
@@ -191,9 +205,10 @@ class Ordering:
     def _head(self, listed: KeyList) -> int:
         """Return the key whose turn it is, or 0 if there is none or it is unconfirmed."""
         first = listed.first_unfinished(self._ledger.executed)
-        return max(0, listed[first]) if first < len(listed) else 0
+        return max(0, listed[first]) if first < len(listed) else 0  # an unconfirmed key is negative
 
     def _refresh_head(self, order: int) -> int:
+        """Read an order's head from the table again and return it. An order without one becomes unstable."""
         head = self._heads[order] = self._head(self._table.listed(order))
         if head:
             self._unstable.discard(order)

@@ -1,4 +1,8 @@
-"""One partition in the index (`index.py`): its unfinished offsets, the offset to commit, and its checkpoints."""
+"""One partition in the index (`index.py`): its unfinished offsets, the offset to commit, and its checkpoints.
+
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *checkpoint* is
+a list of a partition's unfinished offsets, stored in that partition so that its next owner need not scan it all.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ SAMPLES = 1000  # roughly, between the oldest unfinished record and the end of t
 
 
 class Partition:
-    """The state of one assignment.
+    """The state of one partition during one period of ownership.
 
     Attributes:
         open: All unfinished offsets below `position`.
@@ -28,7 +32,10 @@ class Partition:
         end: The end of the log when the partition was opened.
         is_leaving: Whether the partition is being handed over, so that nothing more of it is dispatched.
         changes: Counts the scans and completions, so that an unchanged partition gets no new checkpoint.
-        copied_ms: By key, when the originals of copies that have not been scanned yet were stored.
+        copied_ms: By key, when a task was first stored, if it has been copied to the end of the log (`sweep.py`) and
+            the copy has not been scanned yet.
+        subqueues: The unfinished tasks by queue.
+        is_clean: Whether the previous owner handed over gracefully.
     """
 
     def __init__(self, opened: Opened, now: float) -> None:
@@ -39,6 +46,7 @@ class Partition:
         self.is_leaving = False
         self.copied_ms: dict[bytes, int] = {}
         self.changes = self._checkpointed_changes = 0
+        # When a checkpoint is next considered, and the scan position when one was last considered.
         self._checkpoint_s, self._earlier_position = now + CHECKPOINT_EVERY_S, opened.start
         # Pairs of an offset and the number of bytes scanned before it.
         self._samples = deque([(opened.start, 0)])
@@ -62,12 +70,14 @@ class Partition:
         return min(self.copied_ms.pop(key, stored_ms) for key in keys) if self.copied_ms else stored_ms
 
     def live_bytes(self) -> int:
+        """Estimate the size of the unfinished records."""
         return int(sum(len(subqueue.open) * subqueue.record_bytes for subqueue in self.subqueues.values()))
 
     def finished_bytes(self) -> int:
         """Estimate the size of the finished records that Kafka must keep because an older one is unfinished."""
         oldest, samples = self.oldest, self._samples
         self._trim_samples(oldest)
+        # Interpolate between the two samples around `oldest` to get the bytes that were scanned before it.
         (first, before), (stop, after) = samples[0], samples[1] if len(samples) > 1 else self._last_sample()
         before += (after - before) * (oldest - first) // max(1, stop - first)
         return max(0, self._scanned_bytes - before - self.live_bytes())
@@ -76,14 +86,14 @@ class Partition:
         """Return what to commit, or None if nothing has changed.
 
         A checkpoint is included only if some task has stayed unfinished for a whole checkpoint interval. Otherwise the
-        committed offset is recent enough.
+        committed offset is recent enough. `is_last` ends a handover, and always returns a result.
         """
         oldest, checkpoint = self.oldest, None
         self._trim_samples(oldest)
         if is_last or now >= self._checkpoint_s:
-            size = min(2 * len(self.open), (self.position - oldest) // 8) + CHECKPOINT_BYTES_PER_QUEUE * len(
-                self.subqueues
-            )
+            # A roaring bitmap takes two bytes per member or one bit per offset in its range, whichever is less.
+            bitmap_bytes = min(2 * len(self.open), (self.position - oldest) // 8)
+            size = bitmap_bytes + CHECKPOINT_BYTES_PER_QUEUE * len(self.subqueues)
             if oldest < self._earlier_position and self.changes != self._checkpointed_changes:
                 checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
                 self._scanned_bytes += size

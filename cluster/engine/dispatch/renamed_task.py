@@ -1,11 +1,14 @@
 """Builds the replacement record for a waiting task whose handler an operator has renamed.
 
+An *envelope* is the content of a task's Kafka record. A *guarantee* is at-least-once, exactly-once or at-most-once.
+
 The task gets the new handler's guarantee, unless an attempt may have started under the old name. Then the record asks
 for the old guarantee, as a submit can, because an effect that must happen once may already exist. If the new handler
 cannot give that guarantee, the task is dead-lettered without a run.
 
-A retry records the guarantee of its attempts (`PROMISED`). Without that, a retry counts as exactly-once, because
-at-most-once tasks have no retries, and a first attempt with an unknown outcome counts as at-most-once.
+The old guarantee is read from the record: from `PROMISED`, which retries carry, or else from what the submit asked for.
+If neither is there, a retry counts as exactly-once, because at-most-once tasks have no retries. A first attempt with an
+unknown outcome counts as at-most-once.
 """
 
 from __future__ import annotations
@@ -20,10 +23,10 @@ from quorate.executor import Guarantee
 
 
 def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str, *, may_have_run: bool) -> bytes:
-    """Return the envelope for the new handler, whose lane is `lane`."""
+    """Return the envelope for the new handler, whose lane (cost class) is `lane`."""
     options, guarantee = dict(envelope.options), _earlier_guarantee(envelope, may_have_run=may_have_run)
     if guarantee != Guarantee.AT_LEAST_ONCE:
-        # An operator's retry is a new task, which asks only for what the submit asked for.
+        # Keep the submit's own request in `ASKED`. If an operator later retries the dead task, only that applies.
         options.setdefault(ASKED, options.get(GUARANTEE, ""))
         options[GUARANTEE] = guarantee
     submitted_ms = envelope.submitted_ms
@@ -39,4 +42,4 @@ def _earlier_guarantee(envelope: Envelope, *, may_have_run: bool) -> str:
     recorded = envelope.options.get(PROMISED, envelope.options.get(GUARANTEE))
     if recorded in tuple(Guarantee):
         return str(recorded)
-    return Guarantee.EXACTLY_ONCE.value if envelope.after else Guarantee.AT_MOST_ONCE.value
+    return Guarantee.EXACTLY_ONCE.value if envelope.after else Guarantee.AT_MOST_ONCE.value  # `after` is set in a retry

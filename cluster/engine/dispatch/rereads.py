@@ -1,7 +1,9 @@
 """Plans and tracks the requests that read records from Kafka again by offset.
 
-A request has one of three purposes: to refill the body cache of a subqueue, to sweep a partition (`sweep.py`), or to
-fetch the bodies of a loan that was too large to carry them.
+A node indexes the offsets of its unfinished tasks, but caches only some of their bodies. A request has one of three
+purposes: to refill the cache of a *subqueue* (one queue's tasks in one partition), to *sweep* a partition for
+cancelled, expired and long-waiting tasks (`sweep.py`), or to fetch the bodies of a *loan* (tasks borrowed from another
+node) that was too large to carry them.
 """
 
 from __future__ import annotations
@@ -42,9 +44,10 @@ class Rereads:
         self._index, self._sweep = index, sweep
         self._open: dict[int, Purpose] = {}
         self._numbers = count(1)
-        self._resume_s = 0.0
+        self._resume_s = 0.0  # after a failed read, `plan` requests nothing until this time
 
     def loans(self) -> list[RawRecords]:
+        """Return the borrowed records whose bodies are being read."""
         return [purpose.records for purpose in self._open.values() if isinstance(purpose, BorrowedBodies)]
 
     def plan(self, now: float, *, may_sweep: bool) -> list[Reread]:
@@ -52,6 +55,7 @@ class Rereads:
         if now < self._resume_s:
             return []
         index, requests = self._index, []
+        # The number of open requests by type of purpose.
         reading = Counter(map(type, self._open.values())) if self._open else Counter()
         if index.to_prefetch:
             index.trim_cache(now)
@@ -66,18 +70,22 @@ class Rereads:
                 and subqueue not in self._open.values()
             ):
                 reading[Subqueue] += 1
-                requests.append(self._request(subqueue, *subqueue.place[1:3], *subqueue.next_to_read(), bytes_max))
+                place, (first, stop) = subqueue.place, subqueue.next_to_read()
+                requests.append(self._request(subqueue, place.topic, place.partition, first, stop, bytes_max))
         if may_sweep and not reading[Partition] and (found := self._sweep.next_range()) is not None:
             partition, first, stop = found
-            requests.append(self._request(partition, *partition.id[:2], first, stop, SWEEP_BYTES))
+            requests.append(self._request(partition, partition.id.topic, partition.id.number, first, stop, SWEEP_BYTES))
         return requests
 
     def for_loan(self, records: RawRecords) -> Reread:
+        """Return a new request for the bodies of borrowed records."""
         place, offsets = records.place, records.offsets
-        return self._request(BorrowedBodies(records), *place[1:3], min(offsets), max(offsets) + 1, LOAN_BYTES)
+        first, stop = min(offsets), max(offsets) + 1
+        return self._request(BorrowedBodies(records), place.topic, place.partition, first, stop, LOAN_BYTES)
 
     def answered(self, fetched: Fetched, now: float) -> Purpose:
-        if fetched.stop <= fetched.request.first:
+        """Close the request that `fetched` answers, and return its purpose."""
+        if fetched.stop <= fetched.request.first:  # the read failed
             self._resume_s = now + AFTER_FAILURE_S
         return self._open.pop(fetched.request.number)
 

@@ -1,6 +1,9 @@
 """One entry of the index (`index.py`): the unfinished tasks of one queue in one partition.
 
 It has the offsets of all those tasks, and the cached bodies of the first ones.
+
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *queue* is the
+tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant.
 """
 
 from __future__ import annotations
@@ -42,14 +45,20 @@ class _Chunk:
 class Subqueue:
     """One queue's part of a partition.
 
-    An open offset is either *waiting* or has been taken, which means that it is in flight, lent or held. A waiting
-    offset is either cached or in `uncached`.
+    An open offset is either *waiting* or has been taken, which means that it is in flight here, lent to another node
+    or held back. A waiting offset is either cached or in `uncached`.
 
     Attributes:
         since_ms: When the oldest waiting task was stored, as far as that is known.
         read_ahead: How many bodies to keep cached ahead of the dispatcher. It is 0 until the queue is first chosen.
-        suspects: How many more tasks to claim because a dead owner may have been running them.
-        swept_below: The sweep has seen the open offsets below this one.
+        suspects: How many more tasks need a claim (the ledger's permission to run), because a dead owner of the
+            partition may have been running them.
+        swept_below: The sweep, a background pass over long-waiting tasks, has seen the open offsets below this one.
+        swept_s: When the subqueue was last swept.
+        open: The offsets of all unfinished tasks.
+        cached: The number of waiting tasks whose bodies are cached.
+        record_bytes: The mean size of a record.
+        used_s: When tasks were last taken or bodies last read.
     """
 
     __slots__ = (
@@ -111,7 +120,7 @@ class Subqueue:
             if offsets and chunk.head() < offsets[-1]:
                 break  # chunks overlap after tasks were given back, and a batch must be in ascending order
             group, each_bytes = chunk.group, chunk.size // len(chunk.group.offsets)
-            fitting = max(not offsets, bytes_max // each_bytes)
+            fitting = max(not offsets, bytes_max // each_bytes)  # at least 1 while nothing has been taken
             part = slice(chunk.taken, chunk.taken + min(count - len(offsets), fitting))
             offsets += group.offsets[part]
             keys += group.keys[part]
@@ -133,7 +142,10 @@ class Subqueue:
             self._uncache(self._chunks.pop())
 
     def remove_waiting(self, offsets: BitMap64) -> BitMap64:
-        """Take those of `offsets` that are waiting, and return them."""
+        """Take those of `offsets` that are waiting, and return them.
+
+        A chunk that contains one of them is dropped from the cache as a whole.
+        """
         last, kept = offsets.max(), []
         while self._chunks and self._chunks[0].group.offsets[0] <= last:
             chunk = self._chunks.popleft()
@@ -152,6 +164,7 @@ class Subqueue:
         return wanted[0], wanted[-1] + 1
 
     def _chunk(self, group: RecordGroup, size: int, stored_ms: int) -> _Chunk:
+        """Create a chunk, and add it to the cache's counts."""
         size += CHUNK_OVERHEAD_BYTES + RECORD_OVERHEAD_BYTES * len(group.offsets)
         self.cached += len(group.offsets)
         self.cached_bytes += size

@@ -1,5 +1,10 @@
 """The sweep: a background pass over tasks that stay in the index for long, such as those of a paused handler.
 
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *subqueue* is
+one queue's tasks in one partition. A *key* is a task's integer ID. The *ledger* is the state that Raft replicates.
+There, a *claim* gives one *session* (a node's leased membership) the right to run a key, and a *mark* records the key
+as *executed*: finished, with any outcome.
+
 A sweep reads the chosen records of one partition from Kafka, a piece at a time. It finishes tasks that were cancelled,
 purged or have expired, and rewrites those of a renamed handler.
 
@@ -63,11 +68,11 @@ class Sweep:
         self, index: Index, ordering: Ordering, ledger: Ledger, node: NodeState, is_busy: Callable[[int], bool]
     ) -> None:
         self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
-        self._passes: dict[int, _Pass] = {}
-        self._rules, self._cancellations, self._cancelled_s = OperatorRules(), 0, float("-inf")
-        self._earlier_positions: dict[
-            int, tuple[int, float]
-        ] = {}  # by assignment: an earlier scan position, and its time
+        self._passes: dict[int, _Pass] = {}  # by assignment, which numbers one period of owning a partition
+        self._rules = OperatorRules()
+        self._cancellations, self._cancelled_s = 0, float("-inf")  # the node's counter, and when it last changed
+        # By assignment: an earlier scan position, and its time.
+        self._earlier_positions: dict[int, tuple[int, float]] = {}
         self.copies_in_flight = 0
         self.copied_busy: set[int] = set()
         self.counters: Counter[str] = Counter()
@@ -75,6 +80,7 @@ class Sweep:
     def plan(self, now: float, wall_ms: int) -> None:
         """Start a pass over each partition that needs one."""
         rules, before = self._node.rules, self._rules
+        # After a change of the purges, every task must be looked at again.
         if (rules.purged_handlers, rules.purged_lanes) != (before.purged_handlers, before.purged_lanes):
             self._passes.clear()
             for subqueue in self._index.subqueues():
@@ -88,6 +94,7 @@ class Sweep:
         }
         for number, partition in partitions.items():
             if partition.open and number not in self._passes and not partition.is_leaving and not self.copies_in_flight:
+                # Visit the tasks to copy forward, and the unseen tasks of each subqueue that needs a sweep.
                 offsets, copy_below = BitMap64(), self._copy_below(partition, now)
                 if copy_below:
                     offsets = partition.open.copy()
@@ -111,6 +118,7 @@ class Sweep:
                 self._passes[number] = current
                 if self.copies_in_flight < COPIES_IN_FLIGHT_MAX:
                     first = current.offsets.min()
+                    # The highest offset to visit that is at most `PIECE_RECORDS_MAX` after the first.
                     last = current.offsets[current.offsets.rank(first + PIECE_RECORDS_MAX) - 1]
                     return current.partition, first, last + 1
         return None
@@ -129,6 +137,7 @@ class Sweep:
             if subqueue is not None and (chosen := among(group, wanted & subqueue.open)).offsets:
                 wanted -= BitMap64(chosen.offsets)
                 out += self._visit(subqueue, chosen, current.copy_below, wall_ms)
+        # Offsets that are still wanted were not in the answer, so Kafka no longer has their records.
         for subqueue in list(current.partition.subqueues.values()) if wanted else ():
             if missing := wanted & subqueue.open:
                 self._index.remove(subqueue.place, list(missing))
@@ -140,20 +149,25 @@ class Sweep:
         """Return the offset below which to copy forward, or 0. Copying all tasks keeps them in their order."""
         number = partition.id.assignment
         position, since_s = self._earlier_positions.get(number, (0, now))
+        # All tasks that were known at the earlier position have finished, so start measuring again.
         if partition.oldest >= position:
             self._earlier_positions[number] = partition.position, now
             return 0
-        if is_legacy(partition.id.topic) or now - since_s < COPY_AFTER[0][1]:
+        _, shortest_wait_s = COPY_AFTER[0]
+        if is_legacy(partition.id.topic) or now - since_s < shortest_wait_s:  # legacy: a topic of an older version
             return 0
         finished = partition.finished_bytes()
         if finished <= partition.live_bytes() or not any(
-            finished > size and now - since_s >= s for size, s in COPY_AFTER
+            finished > size and now - since_s >= wait_s for size, wait_s in COPY_AFTER
         ):
             return 0
         return partition.position
 
     def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
-        queue, (blocked, blocked_ms) = subqueue.place.queue, self._ordering.waiting_in(subqueue.place)
+        """Return whether to sweep a subqueue now. This resets `swept_below` if all its tasks must be seen again."""
+        queue = subqueue.place.queue
+        # The tasks that wait behind another task with their order key, and when the oldest was submitted.
+        blocked, blocked_ms = self._ordering.waiting_in(subqueue.place)
         if not (waiting := subqueue.waiting + blocked):
             return False
         if self._node.rename(queue) is not None:
@@ -161,17 +175,22 @@ class Sweep:
             return now - subqueue.swept_s >= STALE_MS / 1000
         if wall_ms - (blocked_ms or subqueue.since_ms) < STALE_MS and not self._node.is_paused(queue):
             return False
-        is_inherited = (
-            subqueue.suspects > 0 and subqueue.swept_below < partition.end
-        )  # a dead owner may have finished some
+        # The previous owner of the partition died, and may have finished some of these tasks.
+        is_inherited = subqueue.suspects > 0 and subqueue.swept_below < partition.end
         # A cancellation is marked some time after it was requested.
         may_have_ended = queue.expires or is_inherited or subqueue.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
         if may_have_ended and now - subqueue.swept_s >= STALE_MS / 1000 + PAUSE_S_PER_TASK * waiting:
             subqueue.swept_below = 0
             return True
-        return not self._rules.is_plain(queue.handler) and subqueue.swept_below <= subqueue.open.max()
+        may_be_purged = not self._rules.is_plain(queue.handler)
+        return may_be_purged and subqueue.swept_below <= subqueue.open.max()
 
     def _visit(self, subqueue: Subqueue, group: RecordGroup, copy_below: int, wall_ms: int) -> list[Instruction]:
+        """Sort the records of one subqueue by action, and carry out each action.
+
+        The action is "executed" (remove the record), "renamed" (rewrite it), an outcome (discard the task with it), or
+        "" (copy it forward).
+        """
         keys = keys_or_zeros(group.keys)
         known = [key for key in keys if key]
         claims = {claim.key: claim for claim in self._ledger.claims_among(known)}
@@ -218,12 +237,13 @@ class Sweep:
             return ""
         if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms):
             return Outcome.CANCELLED
-        # After an earlier attempt, expiry is a failure, which the lifecycle core must record under a claim.
+        # After an earlier attempt, expiry is a failure, which `TaskLife` must record under a claim.
         if 0 < envelope.expires_ms <= wall_ms and claim is None and not envelope.after:
             return Outcome.EXPIRED
         return "" if self._node.rename(queue) is None else "renamed"
 
     def _rename(self, subqueue: Subqueue, group: RecordGroup, claims: dict[int, Claim]) -> list[Copy]:
+        """Return the instruction that replaces these records with copies for the handler's new name."""
         found = self._node.rename(group.queue)
         if found is None:
             return []
@@ -241,6 +261,9 @@ class Sweep:
 
 
 def _may_have_run(claim: Claim | None) -> bool:
+    """Return whether an attempt may have started, given the key's latest claim."""
     if claim is None:
         return False
+    # A released claim did not run, but an earlier attempt may have: one that was lost (`disturbed`) and that no
+    # operator has ruled out, or one that failed (`after`).
     return claim.state is not ClaimState.RELEASED or (claim.disturbed and not claim.resolved) or claim.after > 0

@@ -7,6 +7,16 @@
 Every record passes `_admit` before it is delivered or lent. That check against the ledger is what makes rescans,
 handovers, copies and loans safe: a finished key is completed, a busy key is held, and any other key that the ledger
 knows is claimed. Before that, `Ordering` holds back the tasks whose predecessors are unfinished.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome.
+
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *queue* is the
+tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant. An owner *lends* tasks
+to nodes with free workers, which *borrow* them. A record is *completed* when its offset may be committed, and *given
+back* when it is to be dispatched again. It is *held* while its key is blocked. A *sweep* is a background pass over
+long-waiting tasks.
 """
 
 from __future__ import annotations
@@ -54,7 +64,10 @@ REVIEW_S_PER_QUEUE = 0.0001
 
 
 class TaskQueues:
-    """The pure core of dispatching. The caller carries out the instructions of one call before it makes the next.
+    """Makes the dispatching decisions, without I/O.
+
+    The caller carries out the instructions of one call before it makes the next. `now` is monotonic time in seconds,
+    and `wall_ms` is the wall clock.
 
     Attributes:
         summary: The counts of the last review. Any thread may read it.
@@ -76,6 +89,7 @@ class TaskQueues:
         self._rules, self._session, self._review_s = node.rules, ledger.session, 0.0
         self._in_flight: Counter[str] = Counter()  # by handler
         self._out: list[Instruction] = []
+        # `_bytes_left` is what this `dispatch` may still deliver.
         self._now, self._wall_ms, self._bytes_left = 0.0, 0, 0
 
     def waiting(self) -> Counter[tuple[str, str]]:
@@ -141,7 +155,7 @@ class TaskQueues:
         return self._instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
-        """Start as many due tasks from a delay tier as the free slots allow. The others go to the task topic."""
+        """Start as many due tasks from a delay topic as the free slots allow. The others go to the task topic."""
         queue, count = records.place.queue, 0
         if slots is not None and self._may_run(queue) and not self._is_restricted(queue):
             count = slots.room(queue.handler, queue.kind)
@@ -184,20 +198,24 @@ class TaskQueues:
         self._now, self._wall_ms, self._bytes_left = now, wall_ms, bytes_room
         self._refresh_rules()
         self._wake()
+        # Keep slots free for tasks that are on their way: requested loans, loans whose bodies are being read, and
+        # tenants that wait for their share of a limit.
         for _, ask, _ in self._borrower.asks.values():
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in self._rereads.loans():
-            slots.reserve(*records.place.queue[:2], len(records.offsets))
+            slots.reserve(records.place.queue.handler, records.place.queue.kind, len(records.offsets))
         for handler, kind in self.tenants.awaited(now):
             slots.reserve(handler, kind, 1)
         self._dispatcher.run(slots, self._may_run, partial(self._take, slots))
-        if UNREADABLE[:2] in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
+        # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
+        if (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
         return self._instructions()
 
     def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
         """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms, out = now, wall_ms, self._out
+        # Loans do not outlive the session in which they were borrowed.
         if self._session != (session := self._ledger.session):
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
@@ -236,6 +254,7 @@ class TaskQueues:
         self._review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * sum(one.queues for one in self.summary.counts)
 
     def _wake(self) -> None:
+        """Tell the dispatcher about the queues that may have become able to run."""
         for woken in (self._index.woken, self._borrower.woken, self.tenants.woken):
             for queue in woken:
                 self._dispatcher.wake(queue)
@@ -246,16 +265,21 @@ class TaskQueues:
         return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
 
     def _is_restricted(self, queue: QueueId) -> bool:
-        """Return whether other tasks wait for the end of the queue's runs, which must therefore end with their lease."""
+        """Return whether the queue is ordered or has a tenant limit.
+
+        Other tasks then wait for its runs to end. So its tasks are claimed, which stops their runs if the lease ends.
+        """
         return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
 
     def _take(self, slots: Slots, queue: QueueId, count: int) -> int:
         """Start or ask for up to `count` tasks of a queue. Return how many, or 0 if the queue has none for now."""
-        total = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
+        total = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0  # the tenant's concurrency limit, or 0
         if total:
-            was_awaited = queue[:2] in self.tenants.awaited(self._now)
+            handler_kind = queue.handler, queue.kind
+            was_awaited = handler_kind in self.tenants.awaited(self._now)
             if not (count := min(count, self.tenants.room(queue, total, self._now))):
-                if not was_awaited and queue[:2] in self.tenants.awaited(self._now):
+                # If `room` has just asked for a share of the limit, keep a slot free until it is granted.
+                if not was_awaited and handler_kind in self.tenants.awaited(self._now):
                     slots.reserve(queue.handler, queue.kind, 1)
                 return 0
         if self._bytes_left <= 0:
@@ -273,6 +297,7 @@ class TaskQueues:
         return taken
 
     def _take_local(self, queue: QueueId, count: int) -> int:
+        """Start up to `count` tasks from this node's own partitions, and return how many."""
         oldest = self._index.oldest_variant(queue)
         records = self._ordering.take(oldest, count, min(BATCH_BYTES, self._bytes_left), self._now, self._wall_ms)
         if records is None:
@@ -284,6 +309,7 @@ class TaskQueues:
         return started
 
     def _start(self, records: RawRecords) -> int:
+        """Deliver the records that pass `_admit`, and return how many."""
         records, _, claims = self._admit(records, is_lending=False)
         queue = records.place.queue
         if records.offsets:
@@ -299,9 +325,10 @@ class TaskQueues:
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
         executed = self._ledger.executed(keys)  # second, because a claim disappears when its key is executed
         busy = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
+        # A lent key neither starts nor is lent again, and a key in flight here is not lent.
         if is_lending or self._lender.keys:
             busy |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
-        if self._sweep.copied_busy:
+        if self._sweep.copied_busy:  # a sweep's copy of a task that is still in flight waits for that task
             busy.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
         if busy or any(executed):
             rows = list(zip(keys, records.offsets, executed, strict=True))
@@ -314,10 +341,11 @@ class TaskQueues:
             and place.source is Source.INDEX
             and (subqueue := self._index.subqueue(place)) is not None
         ):
-            subqueue.suspects -= len(keys)
+            subqueue.suspects -= len(keys)  # only the first tasks after an owner's death need a precautionary claim
         return records, keys, claims
 
     def _hold(self, place: RecordPlace, rows: Sequence[tuple[int, int]]) -> None:
+        """Hold `(key, offset)` pairs until their keys are free. Borrowed and delayed records go back instead."""
         if place.source is not Source.INDEX:
             self._settle(place, [offset for _, offset in rows], is_finished=False)
             return
@@ -347,9 +375,18 @@ class TaskQueues:
         self._out.append(self._lender.lend(peer, ask, records, keys, self._now))
 
     def _borrow(self, peer: str, loan: loans.Loan) -> None:
+        """Start the tasks of a loan, request their bodies if it has none, or return it if it is no longer wanted."""
         ask, place = self._borrower.accept(peer, loan)
         stored_s = self._now - loan.waited_ms / 1000
-        records = RawRecords(place, loan.keys, loan.values, loan.offsets, True, loan.suspect_below, stored_s)
+        records = RawRecords(
+            place,
+            loan.keys,
+            loan.values,
+            loan.offsets,
+            must_claim=True,
+            suspect_below=loan.suspect_below,
+            stored_s=stored_s,
+        )
         if ask is not None:
             self._count(ask.queue, -ask.tasks)
         if ask is None or not self._may_run(ask.queue):
@@ -361,6 +398,7 @@ class TaskQueues:
             self._out.append(self._rereads.for_loan(records))
 
     def _fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
+        """Pass records that were read again to whatever asked for them: a body cache, a sweep or a loan."""
         match purpose := self._rereads.answered(fetched, self._now):
             case Subqueue():
                 self._out += filter(None, [self._index.fill(purpose, fetched, self._now)])
@@ -377,7 +415,11 @@ class TaskQueues:
     def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:
         """Start the tasks of a loan whose bodies were read. An offset may hold another record after a broker failover."""
         groups = (group for group in fetched.groups if group.queue == records.place.queue)
-        found = {row[:2]: row[2] for group in groups for row in zip(*group[1:], strict=True)}
+        found = {
+            (offset, key): value
+            for group in groups
+            for offset, key, value in zip(group.offsets, group.keys, group.values, strict=True)
+        }
         values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
         missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
         self._count(records.place.queue, -len(values))
@@ -386,6 +428,7 @@ class TaskQueues:
             self.counters["borrowed"] += self._start(records._replace(values=values).only(positions))
 
     def _count(self, queue: QueueId, change: int) -> None:
+        """Adjust the number of tasks in flight for the queue's handler and tenant."""
         self._in_flight[queue.handler] += change
         if not self._in_flight[queue.handler]:
             del self._in_flight[queue.handler]

@@ -1,5 +1,9 @@
 """Per-tenant concurrency limits, as the dispatcher of one node applies them.
 
+The *ledger* is the state that Raft replicates to every node. For each node, it records the *share* of a limit that the
+node has (`held`) and its demand (`wanted`). A *queue* is the tasks with the same handler, kind (a named subset of the
+handler's tasks), priority and tenant.
+
 A *subject* is a handler and one of its tenants. Its limit is a total that all nodes share through the ledger
 (`fair_shares.py`), and a node holds a part only while it has tasks of that subject. The ledger takes a bounded number
 of such totals, so a node works on `SUBJECTS_MAX` subjects at a time. If there are more, they take turns.
@@ -51,13 +55,22 @@ class TenantShares(NamedTuple):
 
         changed = [name for name, request in self.asked.items() if is_change(name, request)]
         returned = [name for name in changed if self.asked[name].hold < mine(name).held]
-        existing = [name for name in changed if any(mine(name))]
+        existing = [name for name in changed if any(mine(name))]  # the ledger has a share or a demand of this node
         return {name: self.asked[name] for name in returned[:ROWS_MAX] or existing[:ROWS_MAX] or changed[:NEW_MAX]}
 
 
 @dataclass(slots=True)
 class _Subject:
-    """`limit` is this node's part of `total`. `queues` have tasks, and `is_blocked` if the limit has held one back."""
+    """This node's state for one subject.
+
+    Attributes:
+        total: The cluster-wide limit.
+        since_s: When its turn started.
+        used_s: When the dispatcher last asked for it, or its share last grew.
+        limit: This node's part of `total`.
+        is_blocked: Whether the limit has held a queue back.
+        queues: Its queues that have tasks.
+    """
 
     total: int
     since_s: float
@@ -80,7 +93,7 @@ class TenantLimits:
         self.has_news = False
         self._running: Counter[str] = Counter()
         self._subjects: dict[str, _Subject] = {}
-        self._overflow: dict[QueueId, int] = {}  # with their totals
+        self._overflow: dict[QueueId, int] = {}  # queues whose subjects wait for a turn, with their totals
         self._awaited: dict[tuple[str, str], tuple[_Subject, float]] = {}  # by handler and kind, with a deadline
 
     def room(self, queue: QueueId, total: int, now: float) -> int:
@@ -96,7 +109,7 @@ class TenantLimits:
         if queue not in subject.queues:
             self.has_news = True
             if not subject.limit:
-                self._awaited.setdefault(queue[:2], (subject, now + AWAIT_S))
+                self._awaited.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
         subject.total, subject.used_s, subject.queues[queue] = total, now, None
         room = min(subject.limit, total) - self._running[name]
         subject.is_blocked = room <= 0
@@ -109,7 +122,9 @@ class TenantLimits:
         """
         if self._awaited:
             self._awaited = {
-                handler_kind: one for handler_kind, one in self._awaited.items() if not one[0].limit and now < one[1]
+                handler_kind: (subject, deadline)
+                for handler_kind, (subject, deadline) in self._awaited.items()
+                if not subject.limit and now < deadline
             }
         return self._awaited.keys()
 
@@ -149,23 +164,23 @@ class TenantLimits:
         """Set this node's part of each limit, and return what to request from the ledger.
 
         `held` are the subjects of which this node has a share. `mine` and `others` return the shares of a subject in
-        the ledger, and `turn` is as in `plan_share`.
+        the ledger, `session` identifies this node there, and `turn` rotates the remainder of a limit among the nodes.
         """
         for name, subject in list(self._subjects.items()):
             if not subject.is_blocked and now - subject.used_s > TURN_S:
                 subject.queues.clear()  # they are with the dispatcher, which has no free slots for them
             if not subject.queues and name not in self._running:
                 del self._subjects[name]
+        # Give the free turns to waiting queues.
         for queue in list(self._overflow)[: SUBJECTS_MAX - len(self._subjects)]:
             subject = self._subjects.setdefault(subject_of(queue), _Subject(self._overflow.pop(queue), now, now))
             self.woken[queue] = subject.queues[queue] = None
+        # A share is returned, unless the loop finds that its subject is still active.
         totals, asked = dict.fromkeys(held, 0), dict.fromkeys(held, ShareRequest(0, 0, 0))
         for name, subject in self._subjects.items():
             used = LocalUsage(subject.total if subject.queues else 0, self._running[name], subject.limit)
-            totals[name], asked[name] = (
-                subject.total,
-                plan_share(subject.total, session, mine(name), others(name), used, turn),
-            )
+            totals[name] = subject.total
+            asked[name] = plan_share(subject.total, session, mine(name), others(name), used, turn)
             if asked[name].limit > subject.limit:
                 subject.used_s = now
                 self._wake(subject)

@@ -1,4 +1,9 @@
-"""The periodic work on the index (`index.py`): commits, handovers, and the summary for other threads and nodes."""
+"""The periodic work on the index (`index.py`): commits, handovers, and the summary for other threads and nodes.
+
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. An *assignment*
+is one numbered period in which this node owns a partition. A *handover* passes the partition on gracefully, once the
+ledger (the state that Raft replicates) shows every task of it that may be running.
+"""
 
 from __future__ import annotations
 
@@ -41,21 +46,36 @@ class Upkeep:
         return [progress for progress in found if progress is not None]
 
     def summary(self) -> IndexSummary:
+        """Count the unfinished tasks by handler and kind, and estimate the memory that they take."""
         counts: dict[tuple[str, str], QueueCount] = {}
         in_doubt = self._held.in_doubt()
         for subqueue in self._index.subqueues():
             queue, waiting, held = subqueue.place.queue, subqueue.waiting, self._held.counts.get(subqueue.place, 0)
             if queue != UNREADABLE:
+                # Tasks that wait behind another with their order key are outside the subqueue, but count as waiting.
                 ordered, since_ms = self._ordering.waiting_in(subqueue.place)
-                since_ms = min(since_ms or subqueue.since_ms, subqueue.since_ms) if waiting else since_ms
+                if waiting:  # use the older time; 0 means that there is none
+                    since_ms = min(since_ms or subqueue.since_ms, subqueue.since_ms)
                 waiting += ordered
                 dispatched = max(0, len(subqueue.open) - waiting - held)
-                numbers = waiting, dispatched, held, 1, since_ms, in_doubt.get(subqueue.place, 0), ordered
-                one = QueueCount(queue.handler, queue.kind, queue.lane, *numbers)
-                counts[queue[:2]] = _sum(counts[queue[:2]], one) if queue[:2] in counts else one
+                one = QueueCount(
+                    queue.handler,
+                    queue.kind,
+                    queue.lane,
+                    waiting=waiting,
+                    dispatched=dispatched,
+                    held=held,
+                    queues=1,
+                    since_ms=since_ms,
+                    in_doubt=in_doubt.get(subqueue.place, 0),
+                    ordered=ordered,
+                )
+                handler_kind = queue.handler, queue.kind
+                counts[handler_kind] = _sum(counts[handler_kind], one) if handler_kind in counts else one
         partitions = self._index.partitions.values()
         return IndexSummary(
             counts=list(counts.values()),
+            # The partitions of the task topic that have been read to their end once.
             partitions=[one.id.number for one in partitions if not is_legacy(one.id.topic) and one.position >= one.end],
             index_bytes=self._index.size_bytes() + HELD_RECORD_BYTES * len(self._held),
             cached_bytes=self._index.cached_bytes + self._ordering.cached_bytes,
@@ -68,6 +88,6 @@ class Upkeep:
 
 
 def _sum(first: QueueCount, second: QueueCount) -> QueueCount:
-    """Add two counts, keeping the lane of the older one."""
+    """Add two counts, keeping the lane (cost class) of the older one."""
     is_second_older = 0 < second.since_ms < (first.since_ms or math.inf)
     return add_counts(second, first) if is_second_older else add_counts(first, second)

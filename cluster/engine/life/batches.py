@@ -1,5 +1,9 @@
 """The batch shortcut of `TaskLife`: advances many claimed tasks together while nothing unusual happens to them.
 
+`TaskLife` is the state machine for claimed tasks. A *key* is a task's integer ID. The *ledger* is the state that Raft
+replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a key, and a *mark*
+records the key as *executed*: finished, with any outcome.
+
 A task is *undisturbed* as long as its first claim is granted, its run succeeds and its mark is accepted. Each method
 handles one event for the undisturbed tasks of a batch. It returns the other tasks, which go through the transition
 table in `task_life.py` one by one.
@@ -21,6 +25,8 @@ _new = tuple.__new__  # five times as fast as `Task._replace`
 
 
 class Batches:
+    """Advances undisturbed tasks through CLAIMING, RUNNING, STORING_RESULT and MARKING."""
+
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
 
@@ -34,6 +40,8 @@ class Batches:
         keys: list[int] = []
         for record in records:
             key = record.task.key
+            # Retries and tasks that need a check are not undisturbed. Nor are keys from a lost ledger, keys that are
+            # already in flight, and keys that are being cancelled (`unwanted`).
             is_disturbed = record.after or record.retry_of or record.terms.is_always_checked
             if is_disturbed or key < lost_below or key in in_flight or key in unwanted:
                 others.append(record)
@@ -42,7 +50,7 @@ class Batches:
                 keys.append(key)
                 store.held_bytes += len(record.value)
         store.undisturbed.update(zip(keys, repeat(State.CLAIMING)))
-        self._steps.out.claims += zip(keys, repeat(0))
+        self._steps.out.claims += zip(keys, repeat(0))  # 0: no failed attempt precedes these claims
         return others
 
     def claimed(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> list[tuple[int, ClaimAnswer]]:
@@ -65,6 +73,7 @@ class Batches:
             else:
                 others.append((key, answer))
         tasks = [store.records[key].task for key in granted]
+        # Copy each task with attempt 1 and with the session as its lease.
         self._steps.out.runs += [
             _new(
                 Task,
@@ -86,18 +95,20 @@ class Batches:
         return [(key, by_key[key]) for key in others]
 
     def results_stored(self, keys: Sequence[int]) -> Sequence[int]:
+        """Mark the tasks whose results Kafka has acknowledged, and return the other keys."""
         stored, others = self._split_by_state(keys, State.STORING_RESULT)
         self.mark(stored)
         return others
 
     def mark(self, keys: Sequence[int]) -> None:
+        """Ask the ledger to mark attempt 1 of these keys as done."""
         if keys:
             self._store.undisturbed.update(zip(keys, repeat(State.MARKING)))
             self._steps.out.claimed_marks.setdefault(Outcome.DONE, []).extend(zip(keys, repeat(1)))
 
     def marked(self, keys: Sequence[int], answers: Sequence[ExecuteAnswer]) -> list[tuple[int, ExecuteAnswer]]:
         """Complete the offsets of the marked tasks, and return the other keys with their answers."""
-        if ExecuteAnswer.OVERTAKEN in answers:
+        if ExecuteAnswer.OVERTAKEN in answers:  # a key has been claimed again since, so its mark was refused
             return list(zip(keys, answers, strict=True))
         store = self._store
         marked, others = self._split_by_state(keys, State.MARKING)

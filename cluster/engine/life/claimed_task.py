@@ -1,6 +1,11 @@
 """The state of a claimed task: its record, its guarantee (`Terms`), and the step that it is waiting for.
 
 A task is *claimed* when the ledger must agree to its run before it starts. `record_sorter.py` decides which tasks are.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. If the check keeps
+answering unknown, the task is *in doubt* until an operator decides.
 """
 
 from __future__ import annotations
@@ -26,8 +31,8 @@ class Terms:
 
     Attributes:
         is_always_checked: Whether the check also runs before the first attempt (`check_when="always"`).
-        settle_s: For a check without fencing, how long an ended attempt's effect may take to become visible.
-        deaths_max: The task is dead-lettered after this many deaths of its node, the last of them in isolation.
+        settle_s: How long to wait before the check, so that an ended attempt's effect has become visible.
+        deaths_max: The task is dead-lettered after this many deaths of its node, the last while it ran alone.
     """
 
     guarantee: Guarantee
@@ -42,6 +47,7 @@ class Record(NamedTuple):
     Attributes:
         task: The run to start, without its attempt number.
         after: The failed attempt that produced this record, or 0 for the first record.
+        place: The queue and partition that the record came from.
         value: The record's bytes, from which copies are made.
         deaths: Node deaths that the task may have caused before this record was claimed.
         retry_of: The key of the dead task that an operator retried as this one, or 0.
@@ -115,7 +121,7 @@ class ClaimedTask:
     state: State = State.CLAIMING
     attempt: int = 0
     session: int = 0
-    claims: int = 0  # claims that this process got for the record; none of them ended with a node death
+    claims: int = 0  # how many claims this process got for the record; none of them ended with a node death
     outcome: str = ""  # for the mark that is in progress, or that follows the dead record being stored
     unknown_answers: int = 0  # how often the check has answered unknown since `checking_since`
     checking_since: float = 0.0

@@ -1,8 +1,14 @@
-"""The events that `TaskLife` (`task_life.py`) receives from its shell, the code that performs the I/O.
+"""The events that `TaskLife`, the state machine for claimed tasks, receives from the code that performs its I/O.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. A key is *in doubt* if
+its check cannot tell and an operator must decide. The *fast path* runs first attempts of at-least-once tasks without a
+claim. Most events answer an instruction from `instructions.py`, such as `Claim` or `Fail`.
 
 The guarantees depend on each event being sent only as documented. The ledger's answers come with the requested keys, in
-the same order. `OutcomeUnknown` produces no event: the call is repeated until it is answered, and its keys do not
-advance in the meantime (`ledger_calls.py`).
+the same order. A ledger call whose outcome is unknown produces no event: it is repeated until it is answered, and its
+keys do not advance in the meantime (`ledger_calls.py`).
 """
 
 from __future__ import annotations
@@ -40,7 +46,7 @@ class RunsAdopted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimAnswered:
-    """The answers to `Claim`. `doubted` are the HELD keys that the local replica shows as in doubt."""
+    """The answers to `Claim`. `doubted` are the keys that were refused as HELD because they are in doubt."""
 
     keys: Sequence[int]
     answers: Sequence[ClaimAnswer]
@@ -117,7 +123,10 @@ class WriteAcked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revoked:
-    """An assignment or loan is over, so none of its tasks starts any more. Its runs without a claim come as `RunsAdopted`."""
+    """This node's ownership of a partition, or a loan of tasks from another node, has ended.
+
+    None of the tasks from that `origin` starts any more. Its runs without a claim come as `RunsAdopted`.
+    """
 
     origin: tuple[Source, int]
 
@@ -143,7 +152,7 @@ class Stopping:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CancelsChanged:
-    """All keys that are being cancelled. The shell itself interrupts their runs.
+    """All keys that are being cancelled. The sender itself interrupts their runs.
 
     Send this event on every change, before the node acknowledges the cancellation.
     """
@@ -153,7 +162,10 @@ class CancelsChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FastPathBusy:
-    """Whether tasks are in flight on the fast path, each time that changes. A suspect waits until they have ended."""
+    """Whether tasks are in flight on the fast path, each time that changes.
+
+    A task that is suspected of killing its node waits until they have ended.
+    """
 
     is_busy: bool
 

@@ -1,5 +1,8 @@
 """Converts a failed run into a `RunEnd` for `TaskLife`, and builds the retry or dead record that it asks for.
 
+`TaskLife` is the state machine that decides what follows a run. A *retry record* is the Kafka record of the next
+attempt, and a *dead record* is an entry of the dead-letter queue.
+
 The node and `quorate.testing` both use these functions.
 """
 
@@ -53,6 +56,7 @@ def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner,
     """Return the record of the next attempt, and the delay topic for it."""
     envelope = decode_envelope(with_tenant(record.value, record.place.queue.tenant))
     return planner.retry(
+        # `PROMISED` records the guarantee under which this attempt ran, in case the handler is renamed later.
         replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
         record.place.queue.priority,
         attempt=instruction.attempt,
@@ -69,5 +73,7 @@ def dead_record(instruction: StoreDead, record: Record, planner: RetryPlanner, n
     """Return the task's record for the dead-letter queue, with the history of its attempts."""
     attempts = planner.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
     queue = record.place.queue
-    value, origin = with_tenant(record.value, queue.tenant), lane_topic(planner.prefix, queue.lane, queue.priority)
+    value = with_tenant(record.value, queue.tenant)
+    # A dead record stores the task's lane (cost class) and priority in the form of a topic name.
+    origin = lane_topic(planner.prefix, queue.lane, queue.priority)
     return encode_dead(instruction.reason, value, attempts=attempts, topic=origin, classes=instruction.classes)

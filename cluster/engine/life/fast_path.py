@@ -1,5 +1,11 @@
 """The fast path: first runs of at-least-once tasks, from dispatch to completed offset, without a claim.
 
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A record is *completed* when its offset may be committed, and *given back* when it is to be dispatched again.
+
+`FastPath` performs no I/O. It receives events (in parentheses below, and `Delivered`) and returns instructions:
+
     Delivered -> Run -> (Done) -> StoreResults? -> (Stored) -> Mark -> (Marked) -> Complete
     Delivered -> Run -> (RunAborted) -> GiveBack                           it did not start, or its outcome was lost
     Delivered -> Mark -> (Marked) -> Complete                              purged, cancelled or expired
@@ -47,7 +53,7 @@ from quorate.cluster.values.log.records import RecordPlace, Source
 from quorate.executor import Task
 
 _new = tuple.__new__  # called with (Task, fields); twice as fast as Task._make
-Entry = tuple[RecordPlace, int, bytes]  # a record's origin, offset and value
+Entry = tuple[RecordPlace, int, bytes]  # a record's place (its queue and partition), offset and value
 
 
 class FastPath:
@@ -74,7 +80,7 @@ class FastPath:
         return list(self._running)
 
     def record(self, key: int) -> tuple[RecordPlace, bytes, Envelope] | None:
-        """Return the origin, value and envelope of a running or queued task, or None."""
+        """Return the place, value and envelope of a running or queued task, or None."""
         entry = self._running.get(key)
         return None if entry is None else (entry[0], entry[2], decode_envelope(entry[2]))
 
@@ -89,7 +95,7 @@ class FastPath:
         return [key for key, _ in found], [value for _, value in found]
 
     def keys_from(self, origin: tuple[Source, int]) -> list[int]:
-        """Return the keys in flight whose records came from this assignment or loan."""
+        """Return the keys in flight whose records came from one owned partition, or one loan from a node."""
         return [key for key, entry in (self._running | self._ended).items() if entry[0].origin == origin]
 
     def is_becoming_final(self, key: int) -> bool:
@@ -115,6 +121,7 @@ class FastPath:
         return entries
 
     def handle(self, event: Event) -> list[Instruction]:
+        """Apply an event, and return the instructions that follow from it."""
         match event:
             case Delivered():
                 return self._delivered(event)
@@ -122,7 +129,7 @@ class FastPath:
                 return self._done(event)
             case Marked():
                 return self._complete(event.keys)
-            case Overtaken(keys=keys, outcome=outcome):  # the mark is valid under the current session
+            case Overtaken(keys=keys, outcome=outcome):  # refused for a closed session, so mark under the current one
                 return [Mark(keys=keys, outcome=outcome)]
             case RunAborted():
                 return self._aborted(event)
@@ -137,6 +144,7 @@ class FastPath:
                 assert_never(event)
 
     def _delivered(self, event: Delivered) -> list[Instruction]:
+        """Run the new tasks. A record of a key in flight is kept as a duplicate, and one with a disposal is not run."""
         keys = event.keys
         entries = zip(repeat(event.place), event.offsets, event.values)
         handlers, kinds, arguments, _ = event.columns
@@ -144,6 +152,8 @@ class FastPath:
         expires_ms = map(event.expires_ms.get, keys, repeat(0)) if event.expires_ms else repeat(0)
         traces = map(event.traces.get, keys, repeat("")) if event.traces else repeat("")
         metadata = map(event.metadata.get, keys, repeat(b"")) if event.metadata else repeat(b"")
+        # Each row has the fields of `Task`: seq, key, attempt, handler, arguments, kind, and then level, lease,
+        # expires_ms, stored_s, answered, trace and metadata.
         fixed = repeat(level), repeat(0), expires_ms, repeat(event.stored_s), repeat(0), traces, metadata
         rows = zip(keys, keys, repeat(1), handlers, arguments, kinds, *fixed)
         if not event.disposals and self._are_new(keys):
@@ -172,6 +182,7 @@ class FastPath:
         )
 
     def _dispose(self, key: int, entry: Entry, disposal: Disposal) -> Instruction:
+        """End a task without running it: mark it, or dead-letter it first."""
         self._ended[key] = entry
         match disposal:
             case Drop():
@@ -224,6 +235,7 @@ class FastPath:
         return [Mark(keys=keys, outcome=outcome) for outcome, keys in marks.items()]
 
     def _complete(self, keys: Sequence[int]) -> list[Instruction]:
+        """Forget marked tasks, and complete the offsets of all their records."""
         entries = [entry for entry in map(self._ended.pop, keys, repeat(None)) if entry is not None]
         self.held_bytes -= sum(len(entry[2]) for entry in entries)
         instructions: list[Instruction] = [

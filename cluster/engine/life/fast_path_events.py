@@ -1,5 +1,10 @@
 """The events and instructions of the fast path (`fast_path.py`).
 
+The *fast path* runs first attempts of at-least-once tasks without a claim. A *key* is a task's integer ID. The *ledger*
+is the state that Raft replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a
+key, and a *mark* records the key as *executed*: finished, with any outcome. A record is *completed* when its offset may
+be committed. A `RecordPlace` is the queue and partition that records came from.
+
 They carry batches as columns, so a task costs only a few dictionary operations. At 100,000 tasks per second, one object
 per task and step would exceed the whole time budget. Rare cases, such as failures and purges, are handled key by key.
 """
@@ -16,11 +21,11 @@ from quorate.cluster.values.log.records import RecordPlace
 from quorate.cluster.values.log.topics import QUEUES
 from quorate.executor import Level, Task
 
-LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))
+LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))  # the executor's level for each priority name
 
 
 class Ending(enum.Enum):
-    """How a run ended without success. A fast-path task that ends as FAILED, DIED or MISSING moves to `TaskLife`."""
+    """How a run ended without success. After FAILED, DIED or MISSING, the task leaves the fast path."""
 
     FAILED = "failed"
     CANCELLED = "cancelled"
@@ -52,7 +57,8 @@ Disposal = Drop | DeadLetter  # what to do with a record instead of running it
 class Delivered:
     """Decoded records of one queue, as columns. None of their keys was executed.
 
-    `disposals` has those that are not to run, by key. `expires_ms`, `traces` and `metadata` have the few that use them.
+    `disposals` has those that are not to run, by key. `expires_ms`, `traces` and `metadata` are also by key, and have
+    only the tasks that set them. `stored_s` is when the first record was stored, on the monotonic clock.
     """
 
     place: RecordPlace
@@ -160,7 +166,7 @@ class Mark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Complete:
-    """Complete these offsets. Only the assignment or loan that delivered the records may complete them."""
+    """Complete these offsets. This counts only within the period of ownership or the loan that `place` names."""
 
     place: RecordPlace
     offsets: Sequence[int]

@@ -1,6 +1,10 @@
-"""The instructions that `TaskLife` (`task_life.py`) returns to its shell, the code that performs the I/O.
+"""The instructions that `TaskLife`, the state machine for claimed tasks, returns to the code that performs its I/O.
 
-The guarantees depend on each instruction being carried out as documented. The shell answers it with the event that its
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *check* is a handler's function that reports whether an earlier attempt took effect.
+
+The guarantees depend on each instruction being carried out as documented. The caller answers it with the event that its
 docstring names, for each of its keys. `TaskLife` does nothing with a key until then, so an unanswered instruction
 stalls the task but cannot violate a guarantee. Instructions from several events may be batched, as long as those of
 each key stay in order.
@@ -26,7 +30,7 @@ class Claim:
 
     Repeat the call under its ID until the answer is known. If the session was closed, call again in the next session.
     If the ledger has forgotten the ID, a new call finds the key HELD by this session. That attempt never started, and
-    the core releases it.
+    `TaskLife` releases it.
     """
 
     pairs: Sequence[Pair]
@@ -37,9 +41,9 @@ class Run:
     """Run these tasks, and answer with `RunsSucceeded` or `RunsEnded`.
 
     No task may start after the lease of `session` may have ended; it is RETURNED instead. The batch carries that
-    deadline, and the runner checks its clock immediately before each start. If the node has a new session by now, the
-    deadline counts as passed, whatever the new lease. A runner that has lost contact with its node exits at the
-    deadline. Runners send each outcome immediately, so that it survives their death.
+    deadline, and the worker checks its clock immediately before each start. If the node has a new session by now, the
+    deadline counts as passed, whatever the new lease. A worker that has lost contact with its node exits at the
+    deadline. Workers send each outcome immediately, so that it survives their death.
     """
 
     tasks: Sequence[Task]
@@ -48,7 +52,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """Run the checks of these tasks in a runner, with a timeout, and answer with `CheckAnswered`.
+    """Run the checks of these tasks in a worker, with a timeout, and answer with `CheckAnswered`.
 
     Any failure of a check is UNKNOWN. A task's `attempt` is that of the current claim, and the check concerns the
     earlier attempts. `seq` is the claimed key, whereas `key` may be that of the dead task that is being retried.
@@ -81,7 +85,9 @@ class StoreRetry:
     """Write the record of the next attempt, retrying until all in-sync replicas have it, and answer with `WriteAcked`.
 
     The record is a copy with `after` set to `attempt`, due in `after_s`, and with this attempt added to its history.
-    The failure counts under `rule` if `is_counted`, and as `uncounted` otherwise. `deaths` replaces `Record.deaths`.
+    The failure counts under `rule` if `is_counted`, and uses no attempt otherwise. `deaths` replaces the record's count
+    of the node deaths that the task may have caused.
+
 
     `Fail` follows only after `WriteAcked`. In the opposite order, a crash between the two would lose the task.
     """
@@ -136,8 +142,8 @@ class Fail:
     """End the claims of these failed `(key, attempt)` pairs, and answer with `FailAnswered`.
 
     Repeat the call under its ID until the answer is known, or make a new call. A new call returns False for a claim
-    that has already ended, and the core then claims the key again to learn its state. If the session was closed, call
-    again in the next session.
+    that has already ended, and `TaskLife` then claims the key again to learn its state. If the session was closed,
+    call again in the next session.
     """
 
     pairs: Sequence[Pair]
@@ -152,7 +158,10 @@ class Release:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Doubt:
-    """Put a task in doubt, and answer with `DoubtAnswered`. Repeat like `Fail`. `why` is the check's last message."""
+    """Leave it to an operator whether a task took effect, and answer with `DoubtAnswered`.
+
+    Repeat like `Fail`. `why` is the check's last message.
+    """
 
     key: int
     why: str

@@ -1,5 +1,8 @@
 """Decides when the tasks that are suspected of killing their node may run.
 
+A task is identified by its integer *key*. Before a suspect runs, the node *claims* it in the ledger, the state that
+Raft replicates. The claims that a dead node leaves behind show which tasks were in flight.
+
 When a node dies, nothing records which of its tasks caused the death. A task that was in flight during two deaths is a
 *suspect*. If one more death would dead-letter a suspect, it runs *in isolation*: the node claims no other suspect beside
 it, so the ledger ties that death to it alone. Waiting suspects hold no claim and are not blamed. Suspects whose retry
@@ -32,6 +35,7 @@ class Isolation:
         self.exclusive_until: float | None = None
 
     def add(self, key: int, now: float, *, needs_isolation: bool) -> None:
+        """Let a suspect wait for its turn. The first one that needs isolation stops the dispatching of other tasks."""
         if needs_isolation and not self._is_needed():
             self.exclusive_until = now + EXCLUSIVE_S
         self.waiting[key] = needs_isolation
@@ -45,6 +49,7 @@ class Isolation:
         """Return the next suspect that may be claimed now, if any. `is_busy()` says whether other tasks are running."""
         if self.exclusive_until is not None and (now >= self.exclusive_until or not self._is_needed()):
             self.exclusive_until = None
+        # Nothing joins a suspect that runs in isolation.
         if not self.waiting or any(self.admitted.values()):
             return None
         key, needs_isolation = next(iter(self.waiting.items()))
@@ -54,4 +59,5 @@ class Isolation:
         return key
 
     def _is_needed(self) -> bool:
+        """Return whether any waiting or admitted suspect needs isolation."""
         return any(self.admitted.values()) or any(self.waiting.values())

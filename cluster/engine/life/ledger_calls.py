@@ -1,5 +1,10 @@
 """Batches the claims and marks of many tasks into few ledger calls, and repeats each call until it is answered.
 
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A claim without a mark ends with a *release* (the run never started), a *fail*, or a *doubt* (an operator must
+decide whether it took effect).
+
 A task waits for its claim or release, so those are sent immediately, unless several such calls are already in flight.
 Other instructions are grouped, because a Raft entry costs as much as 400 keys in it. The first one after a pause is
 still sent immediately.
@@ -32,7 +37,7 @@ from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError
 
 CALL_KEYS_MAX = 4096  # the limit of one ledger operation
 CALLS_IN_FLIGHT_MAX = 4  # per `Queue`
-GATHER_S = 0.010
+GATHER_S = 0.010  # how long instructions are collected for one call
 UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
 AGAIN_S = 0.2  # the delay before an unanswered call is repeated
 
@@ -40,7 +45,7 @@ LedgerInstruction = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt
 
 
 class Ledger(Protocol):
-    """The part of `KeyService` that this module uses."""
+    """The part of `KeyService`, the ledger's client, that this module uses. To "execute" a key is to mark it."""
 
     def claim_future(self, pairs: Sequence[Pair]) -> Future[list[ClaimAnswer]]: ...
     def release_future(self, pairs: Sequence[Pair]) -> Future[list[bool]]: ...
@@ -69,6 +74,8 @@ _FAST_PATH_MARKS: Queue = CallKind.EXECUTE_UNCLAIMED, "done"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Call:
+    """One ledger call."""
+
     queue: Queue
     items: Sequence[Any]  # (key, after), (key, attempt), or keys
 
@@ -77,7 +84,7 @@ class _Call:
 
 
 class LedgerCalls:
-    """The calls for one `TaskLife` or `FastPath`.
+    """Makes the ledger calls for the instructions passed to `add`, and turns the answers into `events`.
 
     `on_answer()` is called, on any thread, when a claim or a release has been answered.
 
@@ -90,9 +97,9 @@ class LedgerCalls:
         self._ledger, self._on_answer = ledger, on_answer
         self._unsent: dict[Queue, list[Any]] = {}
         self._in_flight: dict[Queue, int] = {}  # calls in flight
-        self._due: dict[Queue, float] = {}
+        self._due: dict[Queue, float] = {}  # the earliest time of each queue's next call
         self._answered: deque[tuple[_Call, Future[Any]]] = deque()  # filled by any thread
-        self._retries: list[tuple[float, _Call, str]] = []
+        self._retries: list[tuple[float, _Call, str]] = []  # when to repeat which call, and its ID
         self._unawaited_due = 0.0
         self.is_awaited = True
         self.repeats = 0
@@ -125,6 +132,7 @@ class LedgerCalls:
         return min([longest_s, *(max(0.0, at - now) for at in times)])
 
     def send(self, now: float) -> None:
+        """Repeat the unanswered calls that are due, and start the calls of the queues that are due."""
         if not (self._unsent or self._retries):
             return
         if self._retries:
@@ -178,6 +186,7 @@ class LedgerCalls:
             self._unawaited_due = now + UNAWAITED_GATHER_S
 
     def _due_at(self, queue: Queue, now: float) -> float:
+        """Return when a queue may next be sent. Marks of unclaimed successes wait longer while nothing awaits them."""
         due = self._due.get(queue, now)
         return due if self.is_awaited or queue != _FAST_PATH_MARKS else max(due, self._unawaited_due)
 

@@ -1,7 +1,13 @@
-"""The part of `TaskLife` that handles events which affect many claimed tasks.
+"""The part of `TaskLife`, the state machine for claimed tasks, that handles events which affect many tasks.
 
 These are a revoked partition, cancellations, a shutdown, a new session and a change of the lease. `events.py` describes
 each event.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. The *fast path* runs first attempts of at-least-once tasks without a claim. A record is *given back* when it is
+to be dispatched again. An *undisturbed* task is one that the store keeps in a compact form, until `TaskStore.all` or
+`get` expands it.
 """
 
 from __future__ import annotations
@@ -16,6 +22,8 @@ from quorate.cluster.values.log.records import Source
 
 
 class NodeEvents:
+    """Applies each such event to the tasks in `store`, by taking `steps`."""
+
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
 
@@ -34,6 +42,7 @@ class NodeEvents:
         self._steps.out.claims.append((task.key, task.record.after))
 
     def revoked(self, origin: tuple[Source, int]) -> None:
+        """Start nothing more from a partition or loan that this node has lost, and claim its unclaimed runs."""
         for task in self._store.all():
             self._give_back_duplicates(task, origin)
             if task.record.place.origin == origin:
@@ -51,6 +60,7 @@ class NodeEvents:
                 task.duplicates.append(record)
 
     def _stop_starting(self, task: ClaimedTask) -> None:
+        """Keep a task from starting here. One that is only waiting, for its turn or for a timer, is given up now."""
         task.is_partition_revoked = True
         if task.state is State.SUSPECTED:
             self._steps.drop(task)
@@ -58,12 +68,14 @@ class NodeEvents:
             self._steps.release(task)
 
     def stopping(self) -> None:
+        """Start nothing more, because the node is shutting down. Running tasks may finish."""
         self._store.is_stopping = True
         for task in self._store.all():
             self._give_back_duplicates(task, None)
             self._stop_starting(task)
 
     def session_opened(self, session: int) -> None:
+        """Switch to a newer session, and stop the runs that were claimed under an older one."""
         store = self._store
         if session > store.session:
             store.all()  # undisturbed tasks must record the old session before it changes
@@ -71,6 +83,7 @@ class NodeEvents:
             self._stop_unsafe_runs()
 
     def lease(self, *, is_held: bool) -> None:
+        """Record whether the session's lease is held. If it is not, stop all claimed runs."""
         self._store.is_leased = is_held
         if not is_held:
             self._store.all()  # converts the undisturbed tasks, so that their runs are stopped too
@@ -90,6 +103,6 @@ class NodeEvents:
         for key in [key for key in self._store.records if key in keys]:
             if (task := self._store.get(key)) is not None:
                 task.is_unwanted = True  # never reset, although the cancels table drops the key once it is executed
-                if task.state is State.SUSPECTED:
+                if task.state is State.SUSPECTED:  # it will not run, so it need not wait to run in isolation
                     self._store.isolation.remove(key)
                     self._steps.claim(task)

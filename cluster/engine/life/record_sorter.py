@@ -1,5 +1,10 @@
 """Decodes dispatched records, and decides which take the fast path and which are claimed.
 
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. Claimed tasks go to the state machine `TaskLife`. `FastPath` runs the others without a claim. A task's *terms*
+are its delivery guarantee and related settings.
+
 A task is claimed if its guarantee requires it, if it is a retry, if the ledger already has an entry for its key, or if
 it may have started on another node. Usually a whole batch takes the fast path, which costs one pass over its columns.
 """
@@ -44,7 +49,7 @@ from quorate.cluster.values.log.records import RawRecords
 from quorate.consensus import Claim
 from quorate.executor import Guarantee, HandlerError, Task
 
-_new = tuple.__new__
+_new = tuple.__new__  # builds a named tuple faster than its constructor
 
 
 class RecordSorter:
@@ -69,10 +74,12 @@ class RecordSorter:
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
         """Return the events for a batch. `claims` has the ledger's entries for its keys."""
         keys = decode_keys(records.keys)
+        # Records below `suspect_below` may have been running when a previous owner of the partition died.
         is_common_case = not claims and records.offsets[0] >= records.suspect_below
         columns = decode_columns(records.values) if is_common_case else None
         if keys is not None and columns is not None and self._none_is_cancelled(records, keys, columns):
             terms = self._terms.terms_of(columns.handlers)
+            # {True} if all handlers are at-least-once, and {False} if none is.
             at_least_once = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
             if terms and (records.must_claim or at_least_once == {False}):
                 return [RecordsArrived(records=_records_to_claim(records, keys, columns, terms))]
@@ -89,13 +96,14 @@ class RecordSorter:
         queue, rules, unwanted = records.place.queue, self._rules(), self._unwanted()
         if unwanted and any(key in unwanted for key in keys):
             return False
-        return rules.is_plain(queue.handler) or not rules.is_purged(
-            queue.handler, queue.lane, min(columns.submitted_ms)
-        )
+        if rules.is_plain(queue.handler):  # no purge applies to the handler
+            return True
+        return not rules.is_purged(queue.handler, queue.lane, min(columns.submitted_ms))
 
     def _sort_individually(
         self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None
     ) -> list[Event | RecordsArrived]:
+        """Sort a batch record by record. With `drop`, every task is to be marked instead of run."""
         place, events = records.place, list[Event | RecordsArrived]()
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
@@ -107,7 +115,7 @@ class RecordSorter:
             except RecordError as error:
                 events.append(Undecodable(raw_key=raw_key, value=value, reason=str(error), place=place, offset=offset))
                 continue
-            disposal: Disposal | None = drop
+            disposal: Disposal | None = drop  # what to do instead of running the task
             if rules.is_purged(envelope.handler, place.queue.lane, envelope.submitted_ms):
                 disposal = Drop()
             try:
@@ -118,9 +126,11 @@ class RecordSorter:
             is_first_run = is_first_run and CLAIMED not in envelope.options
             is_suspect = offset < records.suspect_below
             may_skip_claim = is_first_run and not (records.must_claim or is_suspect or key in claims)
+            # A further record of a key that `TaskLife` already has must go there too.
             if key in self._claimed or (disposal is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
-                # A previous owner may have died of a first run, which leaves no claim unless it is limited or ordered.
+                # This task may have killed the previous owner. An unclaimed first run leaves no trace in the ledger, so
+                # count that death here. Ordered and tenant-limited tasks are always claimed, which leaves one.
                 is_limited = place.queue.ordered or (bool(place.queue.tenant) and envelope.handler in rules.tenants)
                 claimed.append(record._replace(deaths=1) if is_first_run and is_suspect and not is_limited else record)
                 continue
@@ -140,6 +150,7 @@ def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> De
 def _delivered_with_options(
     records: RawRecords, rows: Sequence[tuple[int, int, bytes, Envelope]], disposals: Mapping[int, Disposal]
 ) -> Delivered:
+    """Return the fast path's event for rows of key, offset, value and envelope."""
     keys, offsets, values, envelopes = zip(*rows, strict=True)
     fields = ((envelope.handler, envelope.kind, envelope.arguments, envelope.submitted_ms) for envelope in envelopes)
     delivered = _delivered(records._replace(offsets=offsets, values=values), keys, Columns(*zip(*fields, strict=True)))
@@ -156,10 +167,12 @@ def _delivered_with_options(
 def _record(
     records: RawRecords, key: int, envelope: Envelope, offset: int, terms: Terms, value: bytes, claim: Claim | None
 ) -> Record:
+    """Return the `Record` of a task that is to be claimed. `claim` is the ledger's entry for its key, if any."""
     task = task_of(key, envelope, records.place.queue.priority, records.stored_s)
     released = 0
     if claim is not None and claim.after == envelope.after:
         # Only a claim that is still held, and the claim that it recovered, can have ended in a node death.
+        # Each of the two booleans takes one attempt off those that are known to have ended otherwise.
         released = claim.attempt - claim.standing() - claim.disturbed
     deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
     return Record(task, envelope.after, records.place, offset, terms, value, deaths, retry_of, released)
@@ -171,7 +184,7 @@ def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) 
     answered = answered_of(options) if envelope.after else 0
     call = envelope.handler, envelope.arguments, envelope.kind, LEVELS[priority]
     details = expiry_of(options), stored_s, answered, trace_of(options), metadata_of(options)
-    return _new(Task, (key, key, 0, *call, 0, *details))
+    return _new(Task, (key, key, 0, *call, 0, *details))  # seq, key, attempt, ..., lease, ...
 
 
 def _records_to_claim(
@@ -180,12 +193,15 @@ def _records_to_claim(
     """Return the records of a batch in which none has options."""
     handlers, kinds, arguments, _ = columns
     level, zeros = LEVELS[records.place.queue.priority], repeat(0)
+    # The last fields of `Task`: level, lease, expires_ms, stored_s, answered, trace and metadata.
     fixed = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
     tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *fixed, strict=False))
+    # The fields of `Record`: task, after, place, offset, terms and value. The three remaining ones are 0.
     fields = tasks, zeros, repeat(records.place), records.offsets, map(terms.__getitem__, handlers), records.values
     return list(map(_new, repeat(Record), zip(*fields, zeros, zeros, zeros, strict=False)))
 
 
 def _retried_key(options: Mapping[str, Any]) -> int:
+    """Return the key of the dead task that an operator retried as this one, or 0."""
     found = options.get(RETRY_OF, 0)
     return found if type(found) is int and found > 0 else 0

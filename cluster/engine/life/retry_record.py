@@ -1,5 +1,8 @@
 """Builds the retry record and the attempt history of a failed run.
 
+An *envelope* is the content of a task's Kafka record. A *delay tier* is a topic in which records wait until they are
+due. The *ledger* is the state that Raft replicates. A *rule* is the part of a retry policy that matches a failure.
+
 A retry record is a copy of the task for a delay tier. It has `after` set to the failed attempt, the failure counts by
 rule, the number of uncounted attempts, and the history. The failure is reported to the ledger and the original offset
 is completed only after all in-sync replicas have the copy, so a retry survives any node failure.
@@ -95,7 +98,7 @@ class RetryPlanner:
         first_line = cut(error.partition("\n")[0], ERROR_BYTES_MAX)
         attempts = [*history_of(envelope), Attempt(attempt, now_ms, self._node, first_line)]
         if len(attempts) > ATTEMPTS_KEPT_MAX:
-            attempts = [attempts[0], *attempts[1 - ATTEMPTS_KEPT_MAX :]]
+            attempts = [attempts[0], *attempts[1 - ATTEMPTS_KEPT_MAX :]]  # keep the first and the newest
         return attempts
 
     def retry(
@@ -111,7 +114,7 @@ class RetryPlanner:
         next_arguments: bytes | None = None,
         deaths: int = 0,
     ) -> NextAttempt:
-        """Return the record of the next attempt and its delay tier. The queue and all other options are kept.
+        """Return the record of the next attempt and its delay tier. `queue` is the task's priority.
 
         If `rule` is None, the attempt does not count as a failure. `deaths` replaces the count of node deaths, so a run
         that ends in any other way resets it.
@@ -129,7 +132,7 @@ class RetryPlanner:
         else:
             failures = failures_of(envelope)
             options[FAILURES] = {**failures, rule: failures.get(rule, 0) + 1}
-            if rule in FREE_RULES:
+            if rule in FREE_RULES:  # these rules retry without using an attempt
                 options[UNCOUNTED] = uncounted_of(envelope.options) + 1
         arguments = envelope.arguments if next_arguments is None else next_arguments
         record = replace(envelope, arguments=arguments, after=attempt, options=options)

@@ -3,6 +3,11 @@
 This includes the recovery of a task whose node died between the effect and the mark. Under a claim of the current
 session, a task starts immediately, after a check, or not at all. A run is reported as ended only once it has stopped,
 so the next attempt may start as soon as the ledger grants it.
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. A task is *unwanted*
+while it is being cancelled, and a *suspect* if it may have killed its node (`isolation.py`).
 """
 
 from __future__ import annotations
@@ -24,6 +29,8 @@ SUSPECTED = "its node died repeatedly while it was in flight, so it is suspected
 
 
 class RunRules:
+    """Chooses the next step for a task of the state machine in `task_life.py`. `steps` carries it out."""
+
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
 
@@ -32,7 +39,7 @@ class RunRules:
         terms, steps, may_have_run = task.record.terms, self._steps, task.may_have_run
         is_from_lost_ledger = task.key < self._store.lost_below
         match terms.guarantee:
-            case _ if task.is_resolved:
+            case _ if task.is_resolved:  # an operator has confirmed that no earlier attempt took effect
                 steps.run(task)
             case Guarantee.AT_MOST_ONCE if may_have_run:
                 self._abandon(task, f"attempt {task.attempt} was not started, because an earlier attempt may have run")
@@ -66,6 +73,7 @@ class RunRules:
                 assert_never(event.answer)
 
     def succeeded(self, task: ClaimedTask, result: bytes | None) -> None:
+        """Store the result, if any, or mark the task. If its claim is still unanswered, keep the result until then."""
         if task.is_claiming:
             task.pending = result or b""
         elif result is None:
@@ -78,9 +86,9 @@ class RunRules:
         steps, terms = self._steps, task.record.terms
         if task.is_claiming:
             task.pending = ended
-        elif not task.attempt:
+        elif not task.attempt:  # it ran without a claim
             self._ended_without_claim(task, ended)
-        elif ended.ending in (Ending.RETURNED, Ending.MISSING):
+        elif ended.ending in (Ending.RETURNED, Ending.MISSING):  # it never started
             steps.release(task)
         elif task.session != self._store.session:
             # The claim was lost with its session. If this process recovers it, that does not count as a node death.
@@ -105,7 +113,11 @@ class RunRules:
             )
 
     def _run_unless_poison(self, task: ClaimedTask) -> None:
-        """Count the node deaths that the task was part of. Only a death in isolation dead-letters it."""
+        """Run the task, unless it may have killed the nodes that claimed it before.
+
+        After `SUSPECT_DEATHS` deaths, it is stored again as a suspect. Only a death while it ran in isolation
+        dead-letters it. `rule=None` means that a retry uses no attempt.
+        """
         record, steps = task.record, self._steps
         if not task.lost_attempts or task.is_unwanted:
             steps.run(task)

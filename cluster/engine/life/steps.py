@@ -2,6 +2,12 @@
 
 Each step leaves the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the
 steps.
+
+`TaskLife` is the state machine for claimed tasks. A *key* is a task's integer ID. The *ledger* is the state that Raft
+replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a key, and a *mark*
+records the key as *executed*: finished, with any outcome. A *check* is a handler's function that reports whether an
+earlier attempt took effect. A *suspect* is a task that may have killed its node. A record is *completed* when its
+offset may be committed, and *given back* when it is to be dispatched again.
 """
 
 from __future__ import annotations
@@ -48,7 +54,8 @@ class Steps:
     def release(self, task: ClaimedTask) -> None:
         """Release the claim. Call this only if the current attempt has not started."""
         if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:
-            # The next claim of a released recovery is a recovery again, and would be mistaken for one more node death.
+            # This claim took the key over from a dead session. After a release, the next claim would be such a recovery
+            # too, and would count as one more node death. So store an uncounted retry instead.
             deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
             self.store_retry(
                 task, 0.0, "its node died, and the node that recovered it could not start it", rule=None, deaths=deaths
@@ -58,6 +65,7 @@ class Steps:
         self.out.releases.append((task.key, task.attempt))
 
     def fail(self, task: ClaimedTask) -> None:
+        """End the claim of a failed attempt, so that its retry can be claimed."""
         task.state = State.FAILING
         self.out.fails.append((task.key, task.attempt))
 
@@ -69,6 +77,7 @@ class Steps:
             self.out.unclaimed_marks.setdefault(outcome, []).append(task.key)
 
     def doubt(self, task: ClaimedTask, why: str) -> None:
+        """Put the task in doubt: an operator must decide whether it took effect."""
         task.state, task.error = State.DOUBTING, why
         self.out.unbatched.append(Doubt(key=task.key, why=why))
 
@@ -83,6 +92,7 @@ class Steps:
         self.out.runs.append(_run_of(task, task.session, task.record.task.expires_ms))
 
     def stop(self, task: ClaimedTask) -> None:
+        """Stop the run, unless it has already been told to stop or has ended."""
         if not (task.is_stopped or task.pending is not None):
             task.is_stopped = True
             self.out.stops.append(task.key)
@@ -98,7 +108,7 @@ class Steps:
     def check(self, task: ClaimedTask) -> None:
         """Run the check. For a retry of a dead task, the first check asks about the dead task's key."""
         task.state = State.CHECKING
-        run = _run_of(task, 0, 0)
+        run = _run_of(task, lease=0, expires_ms=0)
         self.out.checks.append(
             run if task.may_have_run or not task.record.retry_of else run._replace(key=task.record.retry_of)
         )
@@ -119,7 +129,7 @@ class Steps:
         next_arguments: bytes | None = None,
         deaths: int = 0,
     ) -> None:
-        """Store a retry, uncounted if `rule` is None. A run without a claim is attempt 1. See `StoreRetry`."""
+        """Store a retry, uncounted if `rule` is None. A run without a claim is attempt 1."""
         task.state = State.STORING_RETRY
         self.out.unbatched.append(
             StoreRetry(
@@ -143,6 +153,7 @@ class Steps:
         classes: Sequence[str] = (),
         outcome: Outcome = Outcome.DEAD,
     ) -> None:
+        """Write the task to the dead-letter queue. It is marked with `outcome` once Kafka has the record."""
         task.state, task.outcome = State.STORING_DEAD, outcome
         attempt = task.attempt or 1
         self.out.unbatched.append(
@@ -161,6 +172,7 @@ class Steps:
         self.complete(task.record)
         self._store.remove(task)
         if task.duplicates:
+            # Records for the same attempt are done too. One for another attempt still needs its own claim.
             settled = [each for each in task.duplicates if is_final or each.after == task.record.after]
             for record in settled:
                 self.complete(record)
@@ -187,6 +199,7 @@ class Steps:
             self.drop(task)
 
     def _claim_next_duplicate(self, duplicates: list[Record]) -> None:
+        """Continue with the next record of the same key, if there is one."""
         if duplicates:
             task = ClaimedTask(record=duplicates[0], duplicates=duplicates[1:])
             self._store.add(task)

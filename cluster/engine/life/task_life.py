@@ -1,5 +1,12 @@
 """The state machine that takes a claimed task from record to completed offset, under all three guarantees.
 
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. A record is *completed*
+when its offset may be committed, and *given back* when it is to be dispatched again.
+
+The words in capitals are the ledger's answers to a claim:
+
     record --> claim -> GO ------> run            exactly-once: check first, unless this is an undisturbed first run
                      -> RECOVER -> check          exactly-once: an earlier attempt may have taken effect
                                 -> run            at-least-once
@@ -84,7 +91,8 @@ class TaskLife:
     """The claimed tasks in flight on this node, by key.
 
     Attributes:
-        overtaken: The number of marks that came too late. Each is a possible double effect, which the ledger lists.
+        overtaken: The number of marks that were refused because the key had been claimed again. Each is a possible
+            double effect, which the ledger lists.
         stray_count: The number of ignored events.
         strays: The most recent ignored events.
     """
@@ -135,7 +143,7 @@ class TaskLife:
         return self._store.undisturbed.get(key) if task is None else task.state
 
     def history(self, key: int) -> tuple[str, ...]:
-        """Return the task's recent events, each with its state at the time. An undisturbed task has none."""
+        """Return the task's recent events, each with its state at the time. A task on the batch shortcut has none."""
         task = self._store.tasks.get(key)
         return () if task is None else tuple(f"{state.value}: {event}" for state, event in task.history)
 
@@ -165,13 +173,17 @@ class TaskLife:
 
     @property
     def is_isolating(self) -> bool:
-        """Whether the node should dispatch nothing now, because suspects are to run alone. Any thread may ask."""
+        """Whether the node should dispatch nothing now, so that a possible node killer runs alone. Any thread."""
         return self._store.isolation.exclusive_until is not None
 
     def check_invariants(self) -> None:
         self._store.check_invariants()
 
     def handle(self, event: Event, now: float) -> list[Instruction]:
+        """Apply an event, and return the instructions that follow from it.
+
+        `Batches` advances the *undisturbed* tasks, to which nothing unusual has happened, and returns the others.
+        """
         self._store.now, self._steps.out = now, InstructionBuffer()
         match event:
             case RecordsArrived():
@@ -212,6 +224,7 @@ class TaskLife:
                 self._store.is_fast_path_busy = event.is_busy
             case _:
                 assert_never(event)
+        # Any event may have made room for a suspect, a task that may have killed its node.
         while (suspect := self._store.isolation.admit(now, self._store.is_busy)) is not None:
             self._steps.claim(self._store.tasks[suspect])
         return self._steps.out.instructions(self._store.session)
@@ -242,12 +255,14 @@ class TaskLife:
                 self._steps.claim(task)
 
     def _claimed(self, event: ClaimAnswered) -> None:
+        """Handle a batch of answers to claims."""
         own_sessions = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
         self._node_events.session_opened(max(own_sessions, default=0))  # the answer may arrive before `SessionOpened`
         others = self._batches.claimed(event.keys, event.answers)
         self._apply(ClaimAnswered, ((key, (answer, key in event.doubted)) for key, answer in others))
 
     def _claim_answered(self, task: ClaimedTask, detail: tuple[ClaimAnswer, bool]) -> None:
+        """Act on the answer to one claim. `detail` is the answer, and whether the key is in doubt."""
         (answer, is_doubted), store, steps = detail, self._store, self._steps
         match answer.kind:
             case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED:
@@ -257,6 +272,7 @@ class TaskLife:
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
                 if answer.session != store.session:
                     steps.claim_again(task)  # the claim was lost with its session, and the next claim recovers it
+                # A run without a claim has failed, and was claimed to record that.
                 elif isinstance(task.pending, RunEnd):
                     ended, task.pending, task.state = task.pending, None, State.RUNNING
                     self._rules.ended(task, ended)
@@ -333,6 +349,7 @@ class TaskLife:
             self._steps.mark(task, task.outcome)
 
     def _failed(self, task: ClaimedTask, is_own: bool) -> None:
+        """Finish the record if its attempt is now recorded as failed. Otherwise claim again to learn its state."""
         if is_own and task.attempt > task.record.after:
             self._steps.finish(task, is_final=False)
         else:
@@ -353,6 +370,7 @@ class TaskLife:
 
     def _tick(self) -> None:
         expired = self._store.timers.pop(self._store.now)
+        # Timers are never cancelled, so ignore those that their task no longer waits for.
         due = [key for at, key in expired if (task := self._store.tasks.get(key)) and task.due == at]
         self._apply(Tick, ((key, None) for key in due if self.state(key) is State.SETTLING))
 

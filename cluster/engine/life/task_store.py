@@ -1,6 +1,10 @@
 """Stores a node's claimed tasks by key, and their shared state: the session, its lease and cancellations.
 
-Nearly all tasks are *undisturbed*: the first claim is answered with GO, the run succeeds, and the mark is accepted.
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome.
+
+Nearly all tasks are *undisturbed*: the first claim is granted, the run succeeds, and the mark is accepted.
 Such a task needs only a record and a state, because its attempt is 1 and its session is the current one. As soon as
 anything else happens to it, `get` permanently converts it to a `ClaimedTask`.
 """
@@ -28,12 +32,12 @@ class TaskStore:
         self.now = 0.0
         self.session = 0
         self.lost_below = 0  # lower keys were issued by a lost ledger, so their earlier claims are unknown
-        self.is_leased = True
+        self.is_leased = True  # whether the session's lease is held
         self.is_stopping = False
-        self.unwanted: Container[int] = frozenset()
+        self.unwanted: Container[int] = frozenset()  # the keys that are being cancelled
         self.timers = Timers()
-        self.isolation = Isolation()
-        self.is_fast_path_busy = False
+        self.isolation = Isolation()  # the tasks that are suspected of killing their node
+        self.is_fast_path_busy = False  # whether tasks that need no claim are in flight
         self.held_bytes = 0  # the total size of the records
 
     def get(self, key: int) -> ClaimedTask | None:
@@ -73,6 +77,7 @@ class TaskStore:
         return task.is_partition_revoked or self.is_stopping
 
     def wait(self, task: ClaimedTask, state: State, due: float) -> None:
+        """Put the task in `state`, and set its timer for the time `due`."""
         task.state, task.due = state, due
         self.timers.add(due, task.key)
 

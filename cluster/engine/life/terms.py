@@ -1,5 +1,8 @@
 """Resolves a task's guarantee from its handler, the cluster's default and its submit options.
 
+The result is the task's `Terms`: at-least-once, exactly-once or at-most-once, with related settings. A handler's
+*check* is its function that reports whether an earlier attempt took effect.
+
 The node knows the handlers that its workers have declared. An unknown handler is treated as at-least-once unless the
 submit asked otherwise. That is safe, because a worker reports the handler as missing before anything runs, and the
 terms are resolved again when the task is next dispatched.
@@ -45,7 +48,10 @@ class HandlerTerms:
             return {}
 
     def terms_if_any(self, handler: str) -> Terms:
-        """Return terms without raising, for a further record of a claimed key. The first record's terms apply."""
+        """Return the handler's terms, or at-least-once if they cannot be provided.
+
+        This is for a record that will not run under its own terms, such as a duplicate of a task that is in flight.
+        """
         try:
             return self.terms(handler)
         except HandlerError:
@@ -56,12 +62,14 @@ class HandlerTerms:
         if declared is None:
             return PLAIN if requested is None else Terms(guarantee=requested)
         check = declared.check
+        # The retry policy for a task whose process died.
         on_death = None if declared.retry is None else declared.retry.rule(class_names(TaskDied))[1]
         return Terms(
             guarantee=declared.promises(default=self._default, wanted=requested),
             is_always_checked=check is not None and check.when is CheckWhen.ALWAYS,
+            # With fencing, the target system rejects a second effect, so the check need not wait for a late one.
             settle_s=0.0 if check is None or check.is_fencing else check.settle_s,
-            deaths_max=max(DEATHS, 0 if on_death is None else on_death.max_attempts),  # fewer deaths prove nothing
+            deaths_max=max(DEATHS, 0 if on_death is None else on_death.max_attempts),  # never below the default
         )
 
 

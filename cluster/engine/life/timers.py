@@ -1,5 +1,7 @@
 """The timers of tasks that wait for their next check, and the backoff between checks that answer unknown.
 
+A *check* is a handler's function that reports whether an earlier attempt took effect. A task's *key* is its integer ID.
+
 Timers are never cancelled, so the caller must ignore an expired timer whose task no longer waits for that time.
 """
 
@@ -8,10 +10,11 @@ from __future__ import annotations
 from heapq import heappop, heappush
 
 CHECK_FIRST_S, CHECK_LONGEST_S = 1.0, 60.0
-CHECK_FOR_S = 600.0  # after this, the task is in doubt
+CHECK_FOR_S = 600.0  # after checks have answered unknown for this long, an operator must decide
 
 
 def check_again_s(unknown_answers: int) -> float:
+    """Return the wait before the next check, which doubles with each unknown answer."""
     return min(CHECK_LONGEST_S, CHECK_FIRST_S * (1 << min(unknown_answers, 10)))
 
 
@@ -25,6 +28,7 @@ class Timers:
         heappush(self._heap, (due, key))
 
     def pop(self, now: float, hints_max: int | None = None) -> list[tuple[float, int]]:
+        """Remove and return the expired timers, earliest first, and at most `hints_max` of them."""
         found: list[tuple[float, int]] = []
         while self._heap and self._heap[0][0] <= now and len(found) != hints_max:
             found.append(heappop(self._heap))

@@ -5,6 +5,10 @@
 Tasks that this node admitted since the last count are added, so that a burst is noticed immediately. A handler whose
 run time is unmeasured, or whose lane has no slots, is refused only if it fills a node's index. Delayed tasks do not
 count.
+
+A *lane* is a class of tasks with similar cost, such as `cpu-short`. Its *slots* are the number of such tasks that can
+run concurrently. The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns.
+The *count* is the cluster's backlog, which the caller passes to `update` periodically.
 """
 
 from __future__ import annotations
@@ -21,12 +25,12 @@ RETRY_AFTER_FULL_INDEX_S = 30.0
 
 
 class Admission:
-    """Decides which submits to accept. Not thread-safe."""
+    """Decides which submits to accept. `seen` is the latest count. Not thread-safe."""
 
     def __init__(self) -> None:
         self.seen = ClusterBacklog()
         self._by_handler, self._by_lane = Counter[str](), Counter[str]()  # admitted since the last count
-        self._expected: dict[str, int] = {}
+        self._expected: dict[str, int] = {}  # by handler: the previous count plus the tasks admitted after it
 
     def update(self, cluster: ClusterBacklog) -> None:
         """Use a new count. It may not include the latest admissions yet, so these stay a lower bound until the next."""

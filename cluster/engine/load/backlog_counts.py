@@ -1,5 +1,9 @@
 """The cluster's backlog, summed from what each node reports about its index.
 
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *lane* is a
+class of tasks with similar cost, such as `cpu-short`. A *kind* is a named subset of a handler's tasks. An unfinished
+task is *waiting*, *dispatched*, or *held* because another node has claimed it or an operator must decide on it.
+
 Reports are about a second old. While a partition changes hands, no node reports it, or its new owner has read only a
 part. The last complete counts then serve as a lower bound, so that tasks neither vanish nor count twice.
 """
@@ -50,6 +54,7 @@ class LaneBacklog:
 
     @property
     def seconds(self) -> float:
+        """The estimated time to work off the backlog, or 0 if the lane has no slots."""
         return self.records * self.mean_s / self.slots if self.slots else 0.0
 
 
@@ -59,7 +64,7 @@ class ClusterBacklog:
 
     Attributes:
         counts: By handler and kind.
-        lanes: By lane, and for `PARKED` and `DELAYED`.
+        lanes: By lane, and for `DELAYED` and `PARKED` (held tasks, and those of a paused or missing handler).
         tasks: Waiting and dispatched tasks by handler.
         dispatched: Dispatched tasks by handler.
         run_s: The mean run time of each measured handler.
@@ -67,7 +72,7 @@ class ClusterBacklog:
         filling: The handlers that fill an index that is above its size limit.
         is_complete: Whether every partition was reported.
         counted_ms: The wall-clock time at which that was last true, or 0.
-        complete_ms: The same, but no later than the last count of the delayed tasks.
+        complete_ms: The same, but no later than the last count of the delayed tasks. The caller applies that bound.
     """
 
     counts: Sequence[QueueCount] = ()
@@ -137,6 +142,7 @@ class BacklogCounter:
     def _merge(
         self, summaries: Sequence[IndexSummary], partitions: int, now_ms: int
     ) -> tuple[Iterable[QueueCount], bool]:
+        """Add up the nodes' counts by handler and kind. Also return whether all partitions were reported."""
         counts: dict[tuple[str, str], QueueCount] = {}
         reported: set[int] = set()
         for summary in summaries:
@@ -144,7 +150,8 @@ class BacklogCounter:
                 continue  # from a previous owner
             reported.update(summary.partitions)
             for one in summary.counts:
-                handler_kind = one.handler, one.kind if one.handler else one.lane
+                # A count without a handler sums up a lane's small queues, which did not fit into the report.
+                handler_kind = one.handler, (one.kind if one.handler else one.lane)
                 counts[handler_kind] = add_counts(counts[handler_kind], one) if handler_kind in counts else one
         is_complete = 0 < partitions <= len(reported)
         if is_complete:
@@ -166,7 +173,7 @@ def add_counts(one: QueueCount, other: QueueCount) -> QueueCount:
         dispatched=one.dispatched + other.dispatched,
         held=one.held + other.held,
         queues=one.queues + other.queues,
-        since_ms=min(one.since_ms or other.since_ms, other.since_ms or one.since_ms),
+        since_ms=min(one.since_ms or other.since_ms, other.since_ms or one.since_ms),  # 0 means no time
         in_doubt=one.in_doubt + other.in_doubt,
         ordered=one.ordered + other.ordered,
     )

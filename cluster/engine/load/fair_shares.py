@@ -1,5 +1,8 @@
 """Decides how much of a cluster-wide limit a node requests, and how much of it the node may use now.
 
+A node's *share* is the part of the limit that it holds. The ledger, the state that Raft replicates, records each share
+and each node's demand. A node is identified there by its *session* number.
+
 A node keeps its share while no other node needs more, so a steady load costs no Raft entries. When demand exceeds the
 limit, each node is entitled to an equal part. A node that holds more starts no tasks until enough have ended to release
 the excess. The indivisible remainder rotates among the nodes, so that each gets a turn even if the limit is one.
@@ -45,13 +48,15 @@ def plan_share(
     wanted = min(total, used.queued + used.running)
     is_any_short = any(share.wanted > share.held for share in others.values())
     if not is_any_short and wanted <= mine.held <= total:
-        return ShareRequest(mine.held, *mine)
-    fair_part = divide_fairly(
-        total, {session: share.wanted for session, share in others.items()} | {own: wanted}, turn
-    )[own]
+        return ShareRequest(mine.held, *mine)  # change nothing
+    demands = {session: share.wanted for session, share in others.items()} | {own: wanted}
+    fair_part = divide_fairly(total, demands, turn)[own]
     if fair_part >= mine.held:
-        return ShareRequest(mine.held, fair_part, wanted)
-    return ShareRequest(fair_part, min(mine.held, max(fair_part, used.running, used.limit)), wanted)
+        # Ask for the fair part, but use only the current share until the ledger has granted more.
+        return ShareRequest(limit=mine.held, hold=fair_part, wanted=wanted)
+    # Lower the limit now, but keep holding what is running or may have started under the previous limit.
+    still_needed = max(fair_part, used.running, used.limit)
+    return ShareRequest(limit=fair_part, hold=min(mine.held, still_needed), wanted=wanted)
 
 
 def divide_fairly(total: int, wants: Mapping[int, int], turn: int) -> dict[int, int]:

@@ -28,6 +28,7 @@ class RunTotals:
 
     @classmethod
     def of(cls, handlers: Iterable[HandlerRuns]) -> RunTotals:
+        """Return the sum over all handlers."""
         all_runs = list(handlers)
         runs, waits = Histogram(), Histogram()
         for one in all_runs:
@@ -42,6 +43,7 @@ class RunTotals:
         )
 
     def since(self, before: RunTotals) -> RunTotals:
+        """Return what has been added since the earlier totals `before`."""
         return RunTotals(
             started=max(0, self.started - before.started),
             done=max(0, self.done - before.done),
@@ -59,7 +61,7 @@ class RunHistory:
 
     def __init__(self) -> None:
         self._ended: deque[tuple[int, RunTotals]] = deque(maxlen=PERIODS_KEPT)
-        self._begin_ms, self._before = 0, RunTotals()
+        self._begin_ms, self._before = 0, RunTotals()  # the start of the open period, and the totals at that time
 
     def is_due(self, now_ms: int) -> bool:
         return now_ms // PERIOD_MS * PERIOD_MS != self._begin_ms

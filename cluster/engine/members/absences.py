@@ -1,6 +1,8 @@
-"""Decides when an absent node loses its partitions.
+"""Decides when an absent node loses its Kafka partitions.
 
-Reading a partition needs less proof than taking over a claim, so partitions move long before the session's lease ends.
+A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. Another node may
+take over a session's running tasks only after its lease has ended. Two nodes may safely read one partition, however, so
+partitions move much sooner.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ import math
 from collections.abc import Collection
 
 ABSENT_S = 2.5  # longer than it takes the absent node to notice that it is cut off
-REFUSALS = 2  # consecutive ones, because a node that restarts listens again soon
+REFUSALS = 2  # refused connections in a row; one is not enough, because a node that restarts listens again soon
 STALL_S = 2.0  # after a longer gap between two observations, this node itself may have been the absent one
 
 

@@ -11,7 +11,10 @@ from quorate.cluster.values.views import BacklogView, LanesView, NodeView, RunVi
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSample:
-    """One sample of the cluster. `at_s` is monotonic time, and `runs` are the recently ended runs, newest first."""
+    """One sample of the cluster. `at_s` is monotonic time, and `runs` are the recently ended runs, newest first.
+
+    `lanes` has each node's worker processes (*runners*) and the backlog by lane, a class of tasks with similar cost.
+    """
 
     at_s: float
     nodes: Sequence[NodeView]
@@ -21,7 +24,7 @@ class ClusterSample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeActivity:
-    """One node's activity. `ended_per_s` counts the tasks that it marked, and `state` is "ready" or "not ready"."""
+    """One node's activity. `ended_per_s` counts the tasks that it finished, and `state` is "ready" or "not ready"."""
 
     name: str
     state: str

@@ -1,5 +1,8 @@
 """Balanced assignment of partition numbers to sessions, with as few moves as possible.
 
+A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. The owner of number
+3 reads partition 3 of the task topic and of every delay topic.
+
 This function is part of the replicated partitions table. Every node must get the same result for the same input, so a
 change to it needs a new command.
 """
@@ -9,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 NOBODY = 0  # in place of a session
-SPREAD = 3  # the delay tiers have only the numbers below this, so those are spread first
+SPREAD = 3  # the delay topics have only the numbers below this, so those are spread first
 
 
 def balanced(owners: Sequence[int], candidates: Collection[int]) -> list[int]:
@@ -25,7 +28,8 @@ def balanced(owners: Sequence[int], candidates: Collection[int]) -> list[int]:
             held[session].append(number)
     first = {session: [number for number in numbers if number < SPREAD] for session, numbers in held.items()}
     rest = {session: [number for number in numbers if number >= SPREAD] for session, numbers in held.items()}
-    # Extra numbers stay where they are, or else go to the sessions that have the fewest numbers.
+    # Even out the low numbers, and then all numbers. If they do not divide evenly, the extra ones stay where they are,
+    # or else go to the sessions that have the fewest numbers.
     order = sorted(held, key=lambda session: (-len(first[session]), len(rest[session])))
     _even_out(first, range(min(SPREAD, len(owners))), order)
     held = {session: first[session] + rest[session] for session in held}

@@ -14,9 +14,9 @@ def refuse_call(
 ) -> str | None:
     """Return why no version of the handler accepts the call, or None if some version does or might.
 
-    `versions` has the parameters of each version, or None where they are unknown. `unsure` are keyword arguments that
-    may have been meant as submit options. They must match a named parameter; `**kwargs` is not enough. `call`
-    is None for malformed arguments.
+    `versions` has each version's parameter list as text, or None where it is unknown. `unsure` are keyword arguments
+    that may have been meant as submit options. They must match a named parameter; `**kwargs` is not enough. `call` is
+    None for malformed arguments.
     """
     if call is None:
         return (
@@ -27,6 +27,7 @@ def refuse_call(
     for parameters in versions:
         if parameters is None:
             return None
+        # In the text, a bare "=" marks a parameter with a default.
         declared = f"{handler}({parameters.replace('=', '=..')})"
         unknown = [name for name in unsure if not takes_by_name(parameters, name)]
         reason = misfit(parameters, *call)
@@ -45,7 +46,7 @@ def refuse_call(
 
 
 def other_function(handler: str, module: str, loaded: Collection[str]) -> str:
-    """Return a warning if nodes run this handler's name with a function from another module than the submitted one, else "".
+    """Return a warning if the submitted handler and the nodes' handler of that name are in different modules, or "".
 
     `loaded` holds the module of the handler on each node, "" where it is unknown. A mismatch is not refused, because it
     is also what a handler looks like while it moves to another module, or when callers import a stub of it.
@@ -61,6 +62,9 @@ def other_function(handler: str, module: str, loaded: Collection[str]) -> str:
 
 
 def _may_be_same_module(one: str, other: str) -> bool:
-    """A file is `__main__` when run as a script, and has a longer or shorter name when imported from another root."""
+    """Return whether two module names may refer to the same file.
+
+    A file is `__main__` when run as a script, and has a longer or shorter name when imported from another root.
+    """
     shorter, longer = sorted((one, other), key=len)
     return "__main__" in (one, other) or f".{longer}".endswith(f".{shorter}")

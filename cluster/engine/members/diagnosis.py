@@ -1,6 +1,8 @@
 """Finds current and impending problems in the nodes' reports, and suggests a remedy for each.
 
 A finding with `is_wrong` prevents something from working or will lose data. The others are early warnings.
+
+A node's `peer` is its Raft address, and the *ledger* is the state that Raft replicates.
 """
 
 from __future__ import annotations
@@ -48,6 +50,7 @@ def diagnose(nodes: Sequence[NodeView], machines: Sequence[MachineView], now: da
 
 
 def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
+    """Find nodes that do not respond, are not ready or are disconnected, and a missing leader."""
     answered = {node.peer for node in nodes}
     missing = {peer.peer: peer.name for node in nodes for peer in node.peers if peer.peer not in answered}
     for peer, name in sorted(missing.items()):
@@ -75,7 +78,8 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
 
 
 def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
-    values: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    """Find versions and settings that should be equal on all nodes but are not."""
+    values: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))  # setting -> value -> nodes
     for machine in machines:
         values["version"][machine.version].append(machine.node)
         for name, value in machine.shared.items():
@@ -119,6 +123,8 @@ def _topics(machines: Sequence[MachineView]) -> Iterator[Finding]:
 
 
 def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
+    """Find the problems of one node: Kafka access, handlers that did not load, resources and its certificate."""
+
     def finding(sentence: str, *, is_wrong: bool = False) -> Finding:
         return Finding(is_wrong=is_wrong, about=machine.node, sentence=sentence)
 
@@ -153,10 +159,10 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
             "or other nodes may sometimes consider this node dead"
         )
     if machine.certificate_ends is not None:
-        ends = datetime.fromisoformat(machine.certificate_ends)
-        if ends - now < CERTIFICATE_SOON:
+        expires_at = datetime.fromisoformat(machine.certificate_ends)
+        if expires_at - now < CERTIFICATE_SOON:
             yield finding(
-                f"the node's certificate {'expired' if ends <= now else 'expires'} on {ends:%Y-%m-%d}: "
+                f"the node's certificate {'expired' if expires_at <= now else 'expires'} on {expires_at:%Y-%m-%d}: "
                 "create a new one with `quorate certs node`; the node loads it without a restart",
-                is_wrong=ends <= now,
+                is_wrong=expires_at <= now,
             )

@@ -1,6 +1,6 @@
 """The handlers that the other nodes have, according to their status reports.
 
-Nodes need not have the same handlers.
+Nodes need not have the same handlers, or the same version of a handler. A version is known by its parameter list.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ class HandlerDirectory:
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
+        """Merge the latest status reports of the other nodes."""
         versions: dict[str, set[str | None]] = {}
         modules: dict[str, set[str]] = {}
         for news in others:

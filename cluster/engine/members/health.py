@@ -2,6 +2,9 @@
 
 The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, and no upgrade is
 stalled. Dead tasks and possible double effects are reported, but do not count against it.
+
+A task is *in doubt* when an operator must decide whether it took effect. The *ledger* is the state that Raft
+replicates, and a node's `peer` is its Raft address.
 """
 
 from __future__ import annotations
@@ -22,6 +25,8 @@ COUNTED = {  # counter -> message; every node counts for the whole cluster, so t
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
+    """The summary. `ready` counts the ready nodes, `counts` has the `COUNTED` counters, and `sentences` is the text."""
+
     is_well: bool
     nodes: int  # the number of known members
     ready: int
@@ -77,6 +82,7 @@ def pending_upgrade(views: Sequence[NodeView]) -> tuple[str, ...]:
 
 
 def _awaited(views: Sequence[NodeView]) -> set[str]:
+    """Return the addresses of the nodes that a rolling upgrade is waiting for."""
     return {peer for view in views for peer in view.upgrade_waits_for}
 
 

@@ -1,5 +1,10 @@
 """A node's side of partition ownership: the partitions that it may read, and what it reports to the ledger.
 
+A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. The ledger's
+partitions table assigns partition *numbers* to the sessions that *volunteer* for them. The node's *readers* consume the
+partitions with those numbers. An owner gives a number up with a *release*, which is *clean* if the readers have
+completed the handover.
+
 A *grant* is the ownership of one partition number for one epoch (`tables/partitions.py`). It ends on the node before
 its release is proposed, and an ended grant is never applied again. If the table still shows it, for example after the
 lease has lapsed and been renewed, the node releases it and gets a new epoch.
@@ -26,7 +31,7 @@ class NodeCondition:
 
     Attributes:
         session: Its session while the lease is valid, otherwise `NOBODY`.
-        may_own: Whether it is a voter, the cluster has switched, and it is not stopping.
+        may_own: Whether it is a voter, the cluster has finished its upgrade to the task topic, and it is not stopping.
         is_drained: Whether an operator has drained it.
         has_trouble: Whether one of its readers cannot consume from Kafka.
         count: The largest partition count of the consumed topics, or 0 if unknown.
@@ -46,7 +51,7 @@ class NodeGrants:
 
     def __init__(self) -> None:
         self.grants: dict[int, Grant] = {}
-        self._ended: dict[int, Release] = {}
+        self._ended: dict[int, Release] = {}  # by number, the last grant that ended here
         self._deadlines: dict[tuple[int, int], float] = {}  # of handovers, by number and epoch
         self._give_up_at = math.inf
 
@@ -67,11 +72,12 @@ class NodeGrants:
                     case release:
                         self._ended[number] = release
                         releases.append(release)
+        # A grant that disappeared without a release was lost, for example with the lease.
         for number, grant in self.grants.items():
             if number not in grants and not self._has_ended(number, grant.epoch):
-                self._ended[number] = Release(number, grant.epoch, False)
+                self._ended[number] = Release(number, grant.epoch, is_clean=False)
         self.grants = grants
-        self._deadlines = {key: at for key, at in self._deadlines.items() if key[0] in grants}
+        self._deadlines = {(number, epoch): at for (number, epoch), at in self._deadlines.items() if number in grants}
         if node.session == NOBODY:
             return None
         offer = self._offer(table, node, now)
@@ -84,11 +90,12 @@ class NodeGrants:
         return number in self._ended and self._ended[number].epoch >= epoch
 
     def _advance(self, number: int, grant: Grant, is_released: bool, now: float) -> Grant | Release:
+        """Return the grant that now applies to a number that the table gives this node, or the release that ends it."""
         if self._has_ended(number, grant.epoch):
             return self._ended[number]
         held = self.grants.get(number)
         if held is None or held.epoch != grant.epoch:
-            # A grant that is never applied passes on the state in which it was received.
+            # A new grant that is already leaving is released unused, as clean or unclean as it was received.
             return Release(number, grant.epoch, grant.is_clean) if grant.is_leaving else grant
         if not (grant.is_leaving or held.is_leaving):
             return grant

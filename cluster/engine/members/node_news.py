@@ -2,6 +2,8 @@
 
 It is JSON, so that neighboring versions can ignore what they do not know. Its size is bounded: a busy node reports only
 its oldest tasks, its newest progress and its largest queues by name.
+
+A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ class NodeNews:
     """One node's status.
 
     Attributes:
+        api: The address of its API.
         lanes: Its slots and mean run time by lane.
         in_flight: The keys that are running or queued in its executor.
         handlers: The handlers that it can run.
@@ -64,7 +67,7 @@ class NodeNews:
 
 
 def encode_news(news: NodeNews) -> bytes:
-    """Encode a status. It has no "reads" field, so nodes of version 0.2 forward no tasks to this node."""
+    """Encode a status. The "reads" field of version 0.2 is left out, so that such nodes forward no tasks here."""
     index = news.index
     data = {
         "name": news.name,
@@ -91,6 +94,7 @@ def encode_news(news: NodeNews) -> bytes:
 
 
 def _bounded(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Return the first entries whose names and texts fit into `PARAMETERS_CHARACTERS_MAX`."""
     included: dict[str, str] = {}
     size_left = PARAMETERS_CHARACTERS_MAX
     for name, text in parameters.items():
@@ -150,6 +154,7 @@ def decode_news(status: bytes) -> NodeNews:
 def _index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: int, *_later: object) -> IndexSummary:
     return IndexSummary(
         counts=tuple(
+            # `QueueCount` has seven numbers. Ignore any that a later version adds.
             QueueCount(str(handler), str(kind), str(lane), *map(int, numbers[:7]))
             for handler, kind, lane, *numbers in counts
         ),

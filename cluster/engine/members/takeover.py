@@ -1,5 +1,8 @@
 """Decides whether a cluster may take over topics that another ledger has used.
 
+The *ledger* is a cluster's Raft-replicated state. An *owner record* in Kafka says which cluster uses the topics with a
+given prefix.
+
 It may when it is evidently the same deployment, because starting again with empty data directories is how a cluster
 recovers from a lost ledger. Anything else needs `--take-over-topics` with a token that names one owner record. A token
 is useless after its takeover, so a setting that is left in a configuration file cannot cause a second one.
@@ -23,11 +26,11 @@ class ForeignTopics(SettingsError):
 
 def token_of(owner: Owner | None) -> str:
     """Return the value of `--take-over-topics` that allows a takeover from this owner."""
-    return UNOWNED if owner is None else f"{owner.cluster[-8:]}-{owner.place}"
+    return UNOWNED if owner is None else f"{owner.cluster[-8:]}-{owner.place}"  # `place` is the owner record's offset
 
 
 def is_same_deployment(owner: Owner, members: Collection[str], host: str) -> bool:
-    """Return whether all of these voters were nodes of the owner. `host` is as in `Owner`.
+    """Return whether all of these voters were nodes of the owner. `host` is set only for loopback addresses.
 
     A subset is enough, because a restored ledger starts with one voter. A record of version 0.2 has only the name of
     one node, which shows the address if it is the default name.

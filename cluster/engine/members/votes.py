@@ -29,7 +29,7 @@ class Votes:
 
     def __init__(self, after_s: float) -> None:
         self._after_s = after_s
-        self._away_since: Mapping[str, float] = {}
+        self._away_since: Mapping[str, float] = {}  # by voter, since when it has been disconnected
 
     def next(
         self, members: Collection[str], away: Collection[str], others: Collection[str], now: float

@@ -1,5 +1,8 @@
 """Derives a task's status from its claim in the ledger.
 
+The *ledger* is the state that Raft replicates. A *claim* there gives one *session* (a node's leased membership) the
+right to run a task. A task is *in doubt* when an operator must decide whether it took effect.
+
 The claim takes precedence over the nodes' reports, because a quorum agreed on it and the reports can be a second old.
 """
 
@@ -21,11 +24,11 @@ def claimed_status(status: TaskStatus, claim: Claim, *, is_open: bool, node: str
     match claim.state:
         case ClaimState.IN_DOUBT:
             return replace(updated, state=TaskState.IN_DOUBT, node=node or None, error=why, progress=None)
-        case ClaimState.ENDED:
+        case ClaimState.ENDED:  # the attempt failed, and its retry has not been claimed yet
             return replace(updated, state=TaskState.RETRYING, node=None, session=0, progress=None)
         case ClaimState.HELD if is_open:
             return replace(updated, state=TaskState.RUNNING, node=status.node or node or None)
-        case ClaimState.HELD:
+        case ClaimState.HELD:  # the session was closed, so another node will take the task over
             return replace(updated, state=TaskState.WAITING, node=node or None, progress=None)
         case ClaimState.RELEASED:
             return status  # the claim was released before the run, so the task waits like any other

@@ -1,5 +1,8 @@
 """Filters the records of the dead-letter topic for an operator's query.
 
+A *key* is a task's integer ID. The *ledger*, the state that Raft replicates, *marks* each finished key with its
+outcome. An *envelope* is the content of a task's Kafka record.
+
 A record counts only if the ledger has marked its key as dead or abandoned. This excludes a task whose node died between
 the record and the mark, and that later succeeded. A record that is not a task has no mark, and is identified by its
 *place* (partition and offset). *Settled* records, which an operator has retried or discarded, are skipped unless the
@@ -30,6 +33,7 @@ HISTORY = "history"  # the envelope option that lists the attempts before the la
 DEFAULT_PRIORITY = "normal"
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
 SETTLED_BEFORE = "settled"  # shown if the kind of settlement is not needed
+# Envelope options that earlier attempts have added.
 PAST_RUNS = (HISTORY, "traceback", "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
 PAST_OPTIONS = (*PAST_RUNS, ASKED, EXPIRES, RETRY_OF)  # not copied from a dead task to its retry
 
@@ -48,6 +52,7 @@ class DeadSearch:
     """The state of one search.
 
     Attributes:
+        chosen: The query.
         outcome_of: Returns the outcome with which a key was marked, or "".
         is_settled: Returns whether a key or place is known to be settled, apart from the searched records.
         submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them.
@@ -66,9 +71,11 @@ class DeadSearch:
 
     @property
     def is_by_name(self) -> bool:
+        """Whether the query names specific keys or places."""
         return bool(self.chosen.keys or self.chosen.places)
 
     def scan(self, record: StoredRecord) -> None:
+        """Examine the next record of the topic."""
         match decode_dead(record.value):
             case Settlement() as settlement:
                 self._settled(record, settlement)
@@ -84,6 +91,7 @@ class DeadSearch:
                 self.found[name] = replace(one, view=view)
 
     def _dead(self, record: StoredRecord, dead: DeadRecord) -> None:
+        """Add a dead record to `found` if it passes every filter."""
         chosen = self.chosen
         key, envelope = _task(record, dead)
         if self.is_by_name and key not in chosen.keys and record.place not in chosen.places:
@@ -123,6 +131,7 @@ def is_task(key: bytes, dead: DeadRecord) -> int:
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     """Return the envelope of a new task that retries the dead task `key`."""
     options = {name: value for name, value in envelope.options.items() if name not in PAST_OPTIONS}
+    # A rename of the handler has overwritten the guarantee. Restore the one that the submit asked for, if any.
     if ASKED in envelope.options:
         options = {name: value for name, value in options.items() if name != GUARANTEE}
         options |= {GUARANTEE: envelope.options[ASKED]} if envelope.options[ASKED] else {}
@@ -144,7 +153,8 @@ def starts(places: Mapping[int, tuple[int, int] | None], named: list[tuple[int, 
     for place in (*places.values(), *named):
         if place is None:
             return None
-        first[place[0]] = min(first.get(place[0], place[1]), place[1])
+        partition, offset = place
+        first[partition] = min(first.get(partition, offset), offset)
     return first
 
 
@@ -156,6 +166,7 @@ def _key(record: StoredRecord) -> int:
 
 
 def _task(record: StoredRecord, dead: DeadRecord) -> tuple[int, Envelope | None]:
+    """Return the key and envelope of a dead record, or `(0, None)` if it is not a task."""
     try:
         return decode_key(record.key), decode_envelope(dead.value)
     except RecordError:

@@ -2,6 +2,11 @@
 
 Each sentence has a machine-readable *code*. The first says where the task is. The others give further obstacles and
 advice.
+
+A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`. The *executor* is
+the part of a node that runs the tasks that were *dispatched* to it. A task is *in doubt* when an operator must decide
+whether it took effect. A *delay tier* is a topic in which delayed tasks wait. Tasks that share an *order key* run one
+at a time.
 """
 
 from __future__ import annotations
@@ -84,6 +89,8 @@ def explain(facts: TaskFacts, utc_offset_s: int) -> tuple[WhyView, ...]:
 
 
 class _Explainer:
+    """Builds the `(code, sentence)` pairs for one task."""
+
     def __init__(self, facts: TaskFacts, utc_offset_s: int) -> None:
         self._facts, self._zone = facts, timezone(timedelta(seconds=utc_offset_s))
 
@@ -264,7 +271,9 @@ class _Explainer:
     def _handler_limit(self, here: TaskPlace | None) -> str:
         """Describe the limit that holds back the handler's tasks, or return "" if none does."""
         facts = self._facts
-        running, is_full = (here.handler_running, here.handler_max <= here.handler_running) if here else (0, False)
+        running = here.handler_running if here else 0
+        # `handler_max` is 0 both without a limit and while this node has no share of a cluster-wide one.
+        is_full = here.handler_max <= running if here else False
         if facts.total and (facts.dispatched >= facts.total or (is_full and (running or facts.place))):
             return (
                 f"handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.total} "
@@ -280,6 +289,7 @@ class _Explainer:
         return ""
 
     def _longest(self) -> str:
+        """Return a sentence to append about the lane's longest-running task, or ""."""
         one = self._facts.longest
         return f". The longest-running task is {one.handler} {one.key} ({_duration(one.running_s)})" if one else ""
 
@@ -302,6 +312,7 @@ class _Explainer:
             yield "purged", f"{purge.who} purged {purge.subject} at {self._at(purge.at_ms)}, before the task ran"
 
     def _last_run(self, *states: RunState) -> str:
+        """Return " at TIME on NODE after DURATION" for the newest run in one of these states, or ""."""
         run = next((run for run in self._facts.runs if run.state in states), None)
         if run is None:
             return ""

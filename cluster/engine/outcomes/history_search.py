@@ -1,5 +1,8 @@
 """Filters the run history for a query, block by block, newest first.
 
+The history is a Kafka topic. Each record is a *block*: a batch of ended runs from one node, with a summary of their
+keys (task IDs), handlers, states and times.
+
 A cursor is "OFFSET:ROW": the block at which the next page starts, and how many of its first runs are still to be
 searched. Any node can therefore continue a search that another node started.
 """
@@ -22,8 +25,12 @@ LATE_MS = 120_000  # tolerance between a block's timestamp and its runs, for Kaf
 class HistorySearch:
     """The state of one search.
 
-    `is_over` means that no older block can match. `unreadable` counts the records that are malformed or were written by
-    a newer version.
+    Attributes:
+        chosen: The query.
+        back_to_ms: How far back in time the search has reached.
+        left_out: The number of runs in the searched blocks that sampling did not record, and that might have matched.
+        unreadable: The number of records that are malformed or were written by a newer version.
+        is_over: Whether no older block can match.
     """
 
     chosen: TaskFilter
@@ -59,11 +66,12 @@ class HistorySearch:
             if self._matches(runs[at]):
                 self.found.append(_view(runs[at], block.node))
         self.cursor = f"{record.offset}:{at}"
+        # Count a block's unrecorded runs once, when it has been searched to its start.
         if not at and self._matches_node_and_time(block) and chosen.state in ("", *SAMPLED) and not chosen.error:
             self.left_out += block.left_out
 
     def _may_match(self, block: HistoryBlock) -> bool:
-        """Return whether the block can contain a match, judging by its index."""
+        """Return whether the block can contain a match, judging by its summary."""
         chosen = self.chosen
         return (
             self._matches_node_and_time(block)

@@ -2,6 +2,10 @@
 
 The partition owners report the unfinished tasks, and every node reports the tasks that its workers are running. A task
 that is unfinished, not running and not in doubt is waiting, whether it is in its queue, held or about to start.
+
+A task is *in doubt* when an operator must decide whether it took effect. A *held* task is set aside because it is in
+doubt or another node has claimed it. A *lane* is a class of tasks with similar cost, such as `cpu-short`. A *kind* is a
+named subset of a handler's tasks.
 """
 
 from __future__ import annotations
@@ -17,12 +21,15 @@ from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.cluster.values.log.queues import QueueCount
 from quorate.cluster.values.views import QueuesView, QueueView
 
-OTHERS = "(others)"
+OTHERS = "(others)"  # the name for small queues that a node reported only as a sum
 BUSY_AFTER_MS = 3000  # a younger queue may already have been served, because the nodes' reports are a second old
 
 
 class QueueCounter:
-    """Describes the queues from one count. `nodes` are the reports behind `backlog`, and `lane_for` names a lane."""
+    """Describes the queues from one count of the backlog.
+
+    `nodes` are the reports behind `backlog`, and `lane_for(handler, kind)` returns the lane of such tasks.
+    """
 
     def __init__(
         self,
@@ -35,6 +42,7 @@ class QueueCounter:
         self._backlog, self._nodes, self._lane_for, self._now_ms = backlog, nodes, lane_for, now_ms
         self._paused, self._paused_lanes = limits.paused_handlers(), limits.paused_lanes()
         self._limits = {kind: limits.values(kind) for kind in (Kind.HANDLER, Kind.TOTAL, Kind.RATE, Kind.TENANT)}
+        # By handler, the nodes that can run it. The list is empty if all nodes that have it are drained.
         self._workers: dict[str, list[NodeNews]] = {name: [] for node in nodes for name in node.handlers}
         for node in nodes:
             for name in node.handlers if node.lanes else ():  # a drained node reports no lanes
@@ -66,6 +74,7 @@ class QueueCounter:
         )
 
     def _reason(self, total: QueueCount, kinds: Sequence[QueueCount], running: int) -> tuple[str, str]:
+        """Return a code and a sentence for why a handler's tasks are waiting, or two empty strings."""
         handler = total.handler
         if handler in self._paused:
             return "paused", "the handler is paused"
@@ -93,17 +102,19 @@ class QueueCounter:
         workers, run_s = self._workers[handler], self._backlog.run_s.get(handler)
         by_node = [min(each_node, node.max_running.get(handler, math.inf)) for node in workers]
         rate = min(rate, 60 * sum(node.max_rate.get(handler, math.inf) for node in workers))
+        # For each limit: how many running tasks it allows, its code and its sentence.
         allowed = [
             (total, "concurrency-limit", f"at its concurrency limit of {total:,} in the cluster"),
             (sum(by_node), "concurrency-limit", f"at its concurrency limit of {max(by_node):,} per node"),
         ]
         if rate < math.inf:  # it keeps rate times run time tasks running (Little's law)
+            # Without a measured run time, assume that the rate allows just about what is running.
             tasks = running + 0.5 if run_s is None else rate / 60 * run_s
             allowed.append((tasks, "rate-limit", f"at its rate limit of {rate:,.8g} per minute"))
         for tasks, reason, detail in (
             min(allowed),
             (tenant, "tenant-limit", f"at its concurrency limit of {tenant:,} per tenant"),
         ):
-            if tasks < 2 * (running + 1):
+            if tasks < 2 * (running + 1):  # the handler runs at least about half of what the limit allows
                 return reason, detail
         return None

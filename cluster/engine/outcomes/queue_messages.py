@@ -2,6 +2,8 @@
 
 They use the connections between nodes and may be lost. A reply names waiting tasks only by offset, and the asking node
 reads them from Kafka, so that large bodies do not delay Raft's messages.
+
+The queries serve paged task lists, and a *cursor* says where a page starts. A *key* is a task's integer ID.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ import msgpack
 from quorate.cluster.engine.outcomes.unfinished_pages import Position, Query
 from quorate.cluster.values.views import UnfinishedView
 
-MAGIC = b"\xc1Q"  # no msgpack value starts like this, so no message about loans does
+MAGIC = b"\xc1Q"  # no msgpack value starts like this, which tells these from the other messages between nodes
 _VIEW_FIELDS = [one.name for one in fields(UnfinishedView)]
 
 
@@ -58,6 +60,7 @@ def decode_message(data: bytes) -> tuple[int, Query | Reply] | None:
     try:
         match msgpack.unpackb(data[len(MAGIC) :]):
             case ["Query", int(number), str(state), str(handler), str(tenant), bool(args), str(cursor), int(limit), *_]:
+                # `Query.of` would hash the tenant, which is a digest already.
                 return number, Query.of(state, handler, "", args, cursor, limit)._replace(tenant=tenant)
             case ["Reply", int(number), list(owned), list(parts), list(keys), list(tasks), stop, *_]:
                 return number, Reply(

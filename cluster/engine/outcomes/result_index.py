@@ -1,5 +1,8 @@
 """A node's index of task results: the newest values, the locations of older ones, and the expired keys.
 
+Results are records in a Kafka topic. A *key* is a task's integer ID, and it is *executed* once the cluster has recorded
+the task as finished.
+
 Results are available for `ttl_s`. The newest values are cached. For the others, the index stores which *chunk* of the
 topic contains them, at a few bytes per key, and a lookup reads that chunk.
 
@@ -56,6 +59,8 @@ class Found(NamedTuple):
 
 @dataclass(slots=True)
 class _Chunk:
+    """A closed range of records, with the keys that have a result in it."""
+
     span: Span
     newest_ms: int
     keys: BitMap64
@@ -63,6 +68,8 @@ class _Chunk:
 
 @dataclass(slots=True)
 class _OpenChunk:
+    """The chunk of a partition to which records are still added. It covers the offsets `[first, stop)`."""
+
     first: int
     oldest_ms: int
     newest_ms: int = 0
@@ -112,7 +119,7 @@ class ResultIndex:
         self._values: BoundedCache[tuple[int, bytes]] = BoundedCache(
             lambda item: len(item[1]), items_max=VALUES_MAX, bytes_max=VALUES_BYTES_MAX
         )
-        self._open: dict[int, _OpenChunk] = {}
+        self._open: dict[int, _OpenChunk] = {}  # by partition
         self._chunks: deque[_Chunk] = deque()
         self._records = 0
         self._gone = BitMap64()
@@ -153,6 +160,7 @@ class ResultIndex:
         self.floor = max(self.floor, floor)
 
     def find(self, key: int, now_ms: int) -> Found:
+        """Return the key's cached result, or where to read it, or whether it is gone."""
         cached = self._values.get(key)
         if cached is not None:
             at_ms, value = cached
@@ -161,6 +169,7 @@ class ResultIndex:
         return Found(spans=spans, is_gone=not spans and (key in self._gone or key < self._unread_below))
 
     def expire(self, now_ms: int) -> None:
+        """Drop the cached values and the chunks that have expired."""
         while (oldest := self._values.oldest()) is not None and self.has_expired(oldest[0], now_ms):
             self._values.drop_oldest()
         for partition, chunk in list(self._open.items()):

@@ -1,6 +1,9 @@
 """Tracks which dead-letter records are *settled*, which means that an operator has retried or discarded them.
 
 Keys are kept in bitmaps, so a million settled tasks cost little memory. Only the topic records how each was settled.
+
+A *key* is a task's integer ID. A record that is not a valid task has none, and is identified by its *place*,
+"PARTITION:OFFSET".
 """
 
 from __future__ import annotations
@@ -22,12 +25,13 @@ class SettledDead:
         self._places: dict[str, None] = {}
 
     def read(self, key: bytes, one: DeadRecord | Settlement) -> None:
+        """Apply the next record of the dead-letter topic. `key` is its Kafka key."""
         if len(key) > 8:
             key = b""  # too long for a task key
         match one:
             case DeadRecord():
-                if task := is_task(key, one):
-                    self._dead.add(task)
+                if task_key := is_task(key, one):
+                    self._dead.add(task_key)
             case Settlement(place=place):
                 if (number := int.from_bytes(key, "big")) in self._dead:
                     self._settled.add(number)

@@ -2,6 +2,8 @@
 
 Running tasks are ordered by key and delayed tasks by due time, so their cursor is the last position of a page. Waiting
 tasks are merged from the partitions by submit time, and their cursor has the next offset of each partition.
+
+A *key* is a task's integer ID. An *envelope* is the content of a task's Kafka record.
 """
 
 from __future__ import annotations
@@ -24,9 +26,9 @@ PAGE_BYTES_MAX = 4 << 20
 NAME_CHARACTERS_MAX = 1000
 CURSOR_CHARACTERS_MAX = 60_000
 NOT_DELAYED = "the task is not delayed or waiting for a retry"
-_NUMBERS_BYTES = 100  # of an encoded view
+_NUMBERS_BYTES = 100  # an upper bound for the numeric fields of an encoded view
 _POSITION = re.compile(r"([0-9]{1,19}):([0-9]{1,19})")
-_OFFSET = re.compile(r"([a-z.-]{0,40}[0-9]{1,9}):([0-9]{1,18})")
+_OFFSET = re.compile(r"([a-z.-]{0,40}[0-9]{1,9}):([0-9]{1,18})")  # a partition's name and an offset
 
 Position = tuple[int, int]  # a task's due time, or 0, and its key
 
@@ -72,6 +74,7 @@ class Query(NamedTuple):
 
 
 def state_until_due(envelope: Envelope) -> str:
+    """Return the state of a task that is not due yet: retrying if an attempt has failed, otherwise delayed."""
     return RETRYING if envelope.after else DELAYED
 
 
@@ -108,6 +111,7 @@ class FirstTasks:
             self._views[position] = found[position]
 
     def page(self, *, is_complete: bool = True) -> UnfinishedPage:
+        """Return the kept tasks, with the cursor of the next page, or "" if there is none."""
         due_ms, key = max(self._views, default=self._after)
         cursor = "" if self.stop is None else f"{due_ms}:{key}"
         return UnfinishedPage(tasks=tuple(self._views.values()), cursor=cursor, is_complete=is_complete)
@@ -131,6 +135,7 @@ class PartitionRows:
 def merged_page(query: Query, partitions: Mapping[str, PartitionRows], *, is_complete: bool) -> UnfinishedPage:
     """Return the oldest of the tasks that were read, and a cursor that continues after them in every partition."""
     offsets = parse_offsets(query.cursor) | {name: each.stop for name, each in partitions.items()}
+    # Rows of name, offset and view.
     streams = [[(name, *row) for row in each.rows] for name, each in partitions.items()]
     views: dict[int, UnfinishedView] = {}  # by key, because a task that is being copied has two records
     bytes_left, is_full = PAGE_BYTES_MAX, False
@@ -138,7 +143,7 @@ def merged_page(query: Query, partitions: Mapping[str, PartitionRows], *, is_com
         bytes_left -= size_of(view)
         is_full = is_full or len(views) == query.limit or (bool(views) and bytes_left < 0)
         if is_full:
-            offsets[name] = min(offsets[name], offset)
+            offsets[name] = min(offsets[name], offset)  # the next page starts at the first task that did not fit
         else:
             views[view.key] = view
     has_more = is_full or any(each.has_more for each in partitions.values())

@@ -12,6 +12,8 @@ from quorate.cluster.engine.schedules.schedule_state import ScheduleState
 
 
 class Entry(NamedTuple):
+    """A schedule, its fire times, and when its next firing (one occurrence) is due, or None if none is."""
+
     state: ScheduleState
     times: FireTimes
     due_ms: int | None
@@ -50,6 +52,7 @@ class Agenda:
             entry = self._entries.get(name)
             if entry is not None and entry.due_ms == at_ms:
                 found[name] = entry
+        # Put them back, because they stay due until their state changes.
         for name, entry in found.items():
             heapq.heappush(self._heap, (entry.due_ms or 0, name))
         return list(found.values())
@@ -59,10 +62,11 @@ class Agenda:
         return self._heap[0][0] if self._heap else None
 
     def _enter(self, name: str, state: ScheduleState, known: Entry | None) -> None:
+        """Create or replace the entry of a schedule. `known` is its previous entry."""
         (self.open.add if state.open else self.open.discard)(name)
         try:
-            is_known = known is not None and known.state.number == state.number
-            times = known.times if known is not None and is_known else fire_times_of(state)
+            is_same_version = known is not None and known.state.number == state.number
+            times = known.times if known is not None and is_same_version else fire_times_of(state)
             at_ms = due_ms(state, times)
         except ScheduleError as error:
             self.unreadable[name] = str(error)

@@ -1,5 +1,10 @@
 """Decides which past fire times are fired or skipped, and which firings may be stored now.
 
+A *firing* is one occurrence of a schedule, which creates one task. The Raft leader decides on each fire time. A firing
+is then *open* until its task is stored in Kafka. The *misfire* policy says what to do with missed fire times, and the
+*overlap* policy what to do while the previous task is unfinished. `is_executed(key)` says whether the task with that ID
+has finished.
+
 A fire time is *late* while it waits for a leader or for Kafka, and *missed* after `LATE_MS`. The misfire policy does
 not apply to late fire times, because a leader change takes seconds. Once one fire time is missed, the policy applies to
 all past fire times together.
@@ -63,6 +68,7 @@ def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Cal
     is_missed = now_ms - first - jitter_ms(schedule, first) > LATE_MS
     is_busy = schedule.overlap == Overlap.SKIP and is_running(state, is_executed)
     capacity = OPEN_MAX - len(state.open)
+    # Decide how many of the newest due times may fire, and the reason for skipping the older ones.
     if is_missed and schedule.misfire != Misfire.ALL:
         count, why = 1, "misfire"
     elif schedule.overlap == Overlap.SKIP:
@@ -73,7 +79,8 @@ def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Cal
     through_ms = due[-1]
     is_too_late = now_ms - through_ms - jitter_ms(schedule, through_ms) > LATE_MS
     if is_busy or capacity < 1 or (schedule.misfire == Misfire.SKIP and is_too_late):
-        due, why = [], "overlap" if is_busy else why
+        due = []  # skip them all
+        why = "overlap" if is_busy else why
     before_ms = due[0] if due else through_ms + 1
     skipped = Skipped(first, before_ms, why) if first < before_ms else None
     return Decision(through_ms=through_ms, times=due, skipped=skipped)
@@ -93,6 +100,7 @@ def _newest_due(state: ScheduleState, times: FireTimes, now_ms: int, count: int)
 
     With jitter, a later fire time can be due before an earlier one. It then waits for the earlier one.
     """
+    # Fire times up to `certain_ms` are due whatever their jitter.
     certain_ms = max(state.decided_ms, now_ms - state.schedule.jitter_ms)
     certain = times.newest(state.decided_ms, certain_ms, count) if certain_ms > state.decided_ms else []
     more = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(certain_ms))

@@ -1,4 +1,4 @@
-"""Builds the task for one firing of a schedule, identically on every node."""
+"""Builds the task for one firing (one occurrence) of a schedule, identically on every node."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:
     arguments = schedule.arguments
     if schedule.time_argument:
         arguments = with_keyword(arguments, schedule.time_argument, fire_times_of(state).moment(firing.time_ms))
+    # The expiry counts from when the firing was due, not from when it is stored.
     left_ms = firing.time_ms + jitter_ms(schedule, firing.time_ms) + schedule.expires_ms - now_ms
     return NewTask(
         handler=schedule.handler,
@@ -28,7 +29,10 @@ def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:
 
 
 def call_of(schedule: Schedule) -> CallShape | None:
-    """Return the shape of the call to the schedule's handler, including the fire time argument."""
+    """Return the number and names of the arguments of the schedule's call, including the fire time argument.
+
+    Return None if the arguments are malformed.
+    """
     call = call_shape(schedule.arguments)
     if call is None or not schedule.time_argument:
         return call

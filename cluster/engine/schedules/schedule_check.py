@@ -12,7 +12,8 @@ from quorate.cluster.values.schedule import Misfire, Overlap, Schedule
 
 NAME_CHARACTERS_MAX = 200
 ARGUMENTS_BYTES_MAX = 4_000  # every node keeps them in memory, and they are part of the Raft log
-EVERY_MS = (1000, 366 * 86_400_000)  # a firing costs two Raft entries, so more frequent work should loop in a handler
+# The shortest and longest interval. Each run costs two Raft entries, so more frequent work should loop in a handler.
+EVERY_MS = (1000, 366 * 86_400_000)
 JITTER_MS_MAX = 86_400_000
 TIME_MS_MAX = 253_000_000_000_000  # in the year 9987; `datetime` ends with 9999
 

@@ -32,6 +32,7 @@ def page_of(states: Mapping[str, ScheduleState], names: Sequence[str], *, after:
 
 
 def _view(state: ScheduleState, coming: int) -> ScheduleView:
+    # The view shows zeros if the schedule has never fired or skipped a time.
     last, skipped = state.last or Firing(0, 0), state.skipped or Skipped(0, 0, "")
     times: tuple[str, ...] = ()
     error = ""

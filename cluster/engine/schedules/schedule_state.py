@@ -1,4 +1,8 @@
-"""The immutable state of a schedule, and its encoding in commands and snapshots."""
+"""The immutable state of a schedule, and its encoding in commands and snapshots.
+
+The state is replicated through Raft. A *firing* is one occurrence of a schedule, which creates one task. A *key* is a
+task's integer ID, and it is *executed* once the task has finished.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +49,7 @@ class ScheduleState:
         who: Who last changed the schedule.
         changed_ms: The time of that change, by the clock of the node that proposed it.
         decided_ms: Every fire time up to this one has been fired or skipped.
+        fired: The number of firings so far.
         last: The newest firing that is stored in Kafka.
         skipped: The most recently skipped fire times.
         open: The firings that are not stored in Kafka yet.
@@ -74,6 +79,7 @@ def is_running(state: ScheduleState, is_executed: Callable[[int], bool]) -> bool
 
 
 def schedule_row(schedule: Schedule) -> list[Any]:
+    """Return a schedule as a list of its field values, for a command or a snapshot."""
     row = list(astuple(schedule))
     while len(row) > FIELDS_FIRST and row[-1] == _DEFAULTS[len(row) - 1]:
         row.pop()
@@ -102,6 +108,7 @@ def read_schedule(content: list[Any]) -> Schedule:
 
 
 def state_row(state: ScheduleState) -> list[Any]:
+    """Return a state as a list of its field values, for a snapshot."""
     rest = [getattr(state, field.name) for field in fields(ScheduleState)[1:]]
     return [schedule_row(state.schedule), *rest]
 
@@ -109,7 +116,7 @@ def state_row(state: ScheduleState) -> list[Any]:
 def read_state(row: list[Any]) -> ScheduleState:
     """Reverse `state_row`. Raises `ValueError`."""
     content, *rest, last, skipped, still_open = row
-    names = [field.name for field in fields(ScheduleState)[1:-3]]
+    names = [field.name for field in fields(ScheduleState)[1:-3]]  # the fields between `schedule` and `last`
     return ScheduleState(
         schedule=read_schedule(content),
         last=None if last is None else Firing(*last),

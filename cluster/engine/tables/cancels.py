@@ -1,5 +1,9 @@
 """The replicated table of pending cancellations, and of the sessions that have acknowledged them.
 
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome.
+
 The first run of an at-least-once task starts without a claim, so a mark alone could report a running task as cancelled.
 A key therefore first becomes *unwanted*. A node that has applied this change starts no unwanted task, and withdraws or
 interrupts those in flight. It then acknowledges the change and reports which of the tasks had started. Once
@@ -53,7 +57,11 @@ class CancelsState:
 
 
 class CancelsTable:
-    """Any thread may read `state`. `on_change` is called on the Raft thread and must not block."""
+    """Stores the pending cancellations.
+
+    The ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one. Any
+    thread may read `state`. `on_change` is called on the Raft thread and must not block.
+    """
 
     name = "cancels"
     version = 1
@@ -78,6 +86,7 @@ class CancelsTable:
     def freeze(self) -> Iterator[bytes]:
         state = self.state
         maps = (state.unwanted, state.acknowledged, state.started)
+        # A generator, so that the state is captured now but serialized only when the snapshot is written.
         return (bytes(msgpack.packb([frozen.number, *map(dict, maps)])) for frozen in (state,))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
@@ -104,6 +113,7 @@ def _with_unwanted(state: CancelsState, keys: list[int], is_forced: bool, contex
     pending = _still_pending(state.unwanted, state.acknowledged, context)
     executed = context.executed.among(keys)
     request = CancelRequest(state.number + 1, is_forced)
+    # The keys that were issued, are unfinished, and are either not pending yet or are now forced.
     fresh = {
         key: request
         for key in keys

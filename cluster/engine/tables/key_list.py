@@ -1,5 +1,8 @@
 """The list in which the order table (`task_order.py`) stores the task keys of one order key.
 
+Tasks that share an *order key* run one at a time, in the order of this list. A task's *key* is its integer ID. It is
+*unconfirmed* until Kafka is known to have the task, and *executed* once the task has finished.
+
 It is packed into bytes, so that searching and copying it creates no Python objects.
 """
 
@@ -37,6 +40,7 @@ class KeyList:
         _KEY.pack_into(self.packed, index * _KEY.size, key)
 
     def part(self, start: int, stop: int) -> tuple[int, ...]:
+        """Return the keys at the indexes `[start, stop)`, up to the end of the list."""
         return struct.unpack_from(f"<{min(stop, len(self)) - start}q", self.packed, start * _KEY.size)
 
     def find(self, key: int) -> int | None:
@@ -45,7 +49,7 @@ class KeyList:
         while (at := self.packed.rfind(needle, 0, stop)) >= 0:
             if at % _KEY.size == 0:
                 return at // _KEY.size
-            stop = at + _KEY.size - 1
+            stop = at + _KEY.size - 1  # the match straddles two keys, so search on before it
         return None
 
     def extend(self, keys: Iterable[int]) -> None:
@@ -56,6 +60,7 @@ class KeyList:
 
     def first_unfinished(self, are_executed: AreExecuted) -> int:
         """Return the index of the first key that is not executed, or the length of the list."""
+        # Ask about growing batches, because the answer is usually near the start.
         start, count = 0, 4
         while start < len(self):
             executed = are_executed([abs(key) for key in self.part(start, start + count)])

@@ -1,5 +1,9 @@
 """The replicated table of each node's labels: the measured cost of each handler, and the lane that follows from it.
 
+A *lane* is a class of tasks with similar cost, such as `cpu-short`. A *kind* is a named subset of a handler's tasks
+with its own label. The ledger (the state that Raft replicates) calls `apply` for each committed command, `freeze` to
+write a snapshot, and `load` to restore one.
+
 With it, all nodes route alike and a new node starts with known costs. Each node reports its own rows. The *routing
 label* of a handler and kind has the lane with the most samples over all nodes; a tie goes to the long lane. The rows of
 a node that has left the cluster are removed, or they would count forever.
@@ -45,7 +49,10 @@ Rows = Mapping[LabelKey, Label]
 
 
 class LabelsTable:
-    """Any thread may read `rows`. `on_change` is called on the Raft thread and must not block."""
+    """Stores the labels by handler, kind and node.
+
+    Any thread may read `rows`. `on_change` is called on the Raft thread and must not block.
+    """
 
     name = "labels"
     version = 1
@@ -130,6 +137,7 @@ def routing_labels(rows: Rows) -> list[Label]:
 
 
 def _routing_label(labels: Sequence[Label]) -> Label:
+    """Merge the nodes' labels for one handler and kind: choose the lane, and combine the labels that name it."""
     votes = Counter[Lane]()
     for label in labels:
         votes[label.lane] += max(label.samples, 1)

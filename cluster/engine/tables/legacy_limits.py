@@ -1,5 +1,8 @@
 """The limits command and snapshot rows of versions 0.1 and 0.2, which encode a typed subject in a string.
 
+A command is an operator's `Change`: a verb, such as "set" or "pause", applied to a *subject*, such as `handler:NAME`.
+Commands are entries of the Raft log, and nodes compare a hash of their results.
+
 Those versions know only handlers, lanes and sources. They store a cluster-wide limit as the limit of a handler with a
 suffix in its name, and a rename or a drain as the pause of a source. Old log entries must replay to the same hash, so
 the bounds here and the text of each refusal in `read_command` must never change.
@@ -29,6 +32,7 @@ def command(change: Change) -> list[Any]:
     """Return a valid change as an old command. Raises `CommandRefused` if an old command cannot express it."""
     verb, subject = _encode(change)
     fields = [OPCODE, verb, subject, change.value, change.who[:_CHARACTERS_MAX]]
+    # The old format can express the change only if decoding it gives the same change.
     with suppress(CommandRefused):
         if read_command(fields) == replace(change, who=change.who[:_CHARACTERS_MAX]):
             return fields
@@ -56,7 +60,7 @@ def read_command(fields: list[Any]) -> Change | None:
     greatest = _NUMBERS_MAX.get(subject, _RUNNING_MAX)
     if value is not None and not 1 <= value <= greatest:
         raise CommandRefused(f"{subject} is {value}: use 1 to {greatest}")
-    return read_row([0, 0, who, verb, subject, value])
+    return read_row([0, 0, who, verb, subject, value])  # the table fills in the number and the time
 
 
 def row(change: Change) -> list[Any]:
@@ -65,6 +69,7 @@ def row(change: Change) -> list[Any]:
 
 
 def read_row(fields: list[Any]) -> Change:
+    """Decode an old snapshot row, and recover the typed subject from the prefixes and suffixes in its string."""
     number, at_ms, who, verb_text, subject, value = fields
     verb, new_name = Verb(verb_text), ""
     if subject.startswith(_PURGE):
@@ -83,6 +88,7 @@ def read_row(fields: list[Any]) -> Change:
 
 
 def _encode(change: Change) -> tuple[str, str]:
+    """Return the verb and the subject string of a change, as the old versions write them."""
     kind, name = change.subject.kind, change.subject.name
     if change.verb in (Verb.RENAME, Verb.UNRENAME):
         return "pause" if change.verb is Verb.RENAME else "resume", f"source:{name}{_ARROW}{change.new_name}"
@@ -94,6 +100,7 @@ def _encode(change: Change) -> tuple[str, str]:
 
 
 def _check_subject(verb: str, subject: str) -> None:
+    """Raise `CommandRefused` unless the old versions accept this subject for this verb."""
     kind, _, name = subject.partition(":")
     has_name = 0 < len(name) <= _CHARACTERS_MAX
     if verb in ("set", "clear"):

@@ -1,5 +1,8 @@
 """The replicated command that sets a limit, pauses, purges, drains a node or renames a handler.
 
+A command is an entry of the *ledger*, the state that Raft replicates. It applies a `Verb` to a `Subject`, which is a
+`Kind` and usually a name. A *lane* is a class of tasks with similar cost, such as `cpu-short`.
+
 The results of `read_command` and `check` are part of the ledger's hash, including the text of a refusal. Changing what they
 accept or say therefore needs a new opcode.
 """
@@ -19,6 +22,8 @@ WHO_CHARACTERS_MAX = 200
 
 
 class Verb(enum.StrEnum):
+    """What a change does. A purge drops the tasks that were submitted up to that moment."""
+
     SET = "set"
     CLEAR = "clear"
     PAUSE = "pause"
@@ -30,6 +35,8 @@ class Verb(enum.StrEnum):
 
 
 class Kind(enum.StrEnum):
+    """The type of a subject. A limit on a HANDLER or LANE bounds its concurrent tasks on each node."""
+
     HANDLER = "handler"
     LANE = "lane"
     SOURCE = "source"  # of handlers
@@ -43,7 +50,7 @@ class Kind(enum.StrEnum):
     MAX_BACKLOG_S = "max-backlog-s"
 
 
-UNNAMED = (Kind.WORKERS, Kind.IO_THREADS, Kind.LOOP_TASKS, Kind.MAX_BACKLOG_S)
+UNNAMED = (Kind.WORKERS, Kind.IO_THREADS, Kind.LOOP_TASKS, Kind.MAX_BACKLOG_S)  # settings, whose subjects have no name
 CLUSTER_WIDE = (Kind.TOTAL, Kind.RATE, Kind.TENANT)
 REMOVING = (Verb.CLEAR, Verb.RESUME, Verb.FORGET_PURGE, Verb.UNRENAME)
 
@@ -115,7 +122,7 @@ def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change
 
 
 def command(change: Change) -> list[Any]:
-    """Return the argument for `KeyService.command`. Propose it only after the cluster has switched to version 3."""
+    """Return the ledger command for a change. Propose it only once the cluster has finished its upgrade to 0.3."""
     subject, who = change.subject, change.who[:WHO_CHARACTERS_MAX]
     return [OPCODE, str(change.verb), str(subject.kind), subject.name, change.value, change.new_name, who]
 
@@ -126,6 +133,7 @@ def read_command(fields: list[Any]) -> Change:
         case [_, str(verb), str(kind), str(name), None | int() as value, str(new_name), str(who)] if (
             verb in tuple(Verb) and kind in tuple(Kind) and len(who) <= WHO_CHARACTERS_MAX
         ):
+            # Only a rename has a new name, and a setting has no name at all.
             if (verb in (Verb.RENAME, Verb.UNRENAME) or not new_name) and not (kind in UNNAMED and name):
                 subject = Subject(Kind(kind), name)
                 return Change(verb=Verb(verb), subject=subject, value=value, new_name=new_name, who=who)
@@ -147,9 +155,8 @@ def check(change: Change, *, is_in_force: bool) -> None:
         return
     if kind is Kind.LANE and name not in LANES:
         raise CommandRefused(f"no lane {name[:50]!r}: lanes are {', '.join(LANES)}")
-    if not all(
-        0 < len(one) <= NAME_CHARACTERS_MAX for one in ((name, change.new_name) if verb is Verb.RENAME else (name,))
-    ):
+    names = (name, change.new_name) if verb is Verb.RENAME else (name,)
+    if not all(0 < len(one) <= NAME_CHARACTERS_MAX for one in names):
         owner = Kind.HANDLER if kind in CLUSTER_WIDE else kind
         raise CommandRefused(f"a {owner}'s name has 1 to {NAME_CHARACTERS_MAX} characters")
 

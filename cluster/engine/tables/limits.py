@@ -2,6 +2,11 @@
 
 A purge drops what was submitted up to the proposer's wall clock, as recorded in the log entry, so all nodes agree on
 it. A proposer with a wrong clock purges too little or too much. The state is immutable, so any thread may read it.
+
+The ledger (the state that Raft replicates) calls `apply` for each committed command, `freeze` to write a snapshot, and
+`load` to restore one. A *subject* is what a change applies to, such as a handler or a *lane* (a class of tasks with
+similar cost). *Typed* commands and rows have the current format; those of version 0.2 encode the subject in a string
+(`legacy_limits.py`).
 """
 
 from __future__ import annotations
@@ -36,6 +41,9 @@ class LimitsState:
 
     Attributes:
         number: The number of changes since the cluster was created.
+        numbers: The numeric limits.
+        drains: The drained nodes, which accept no tasks.
+        history: The most recent changes, oldest first.
         renames: By old and new name. Two nodes can rename one handler concurrently, so an old name may occur twice.
         is_typed: A typed command has changed the state, so no member needs snapshots in the format of 0.2 anymore.
     """
@@ -93,7 +101,10 @@ class LimitsState:
 
 
 class LimitsTable:
-    """`state` may be read by any thread. `on_change` is called on the ledger's thread and must not block."""
+    """Stores the `LimitsState`.
+
+    `state` may be read by any thread. `on_change` is called on the ledger's thread and must not block.
+    """
 
     name = "limits"
     # Typed rows need no new version. They are flagged, and 0.2 refuses their snapshots because of the cluster version.
@@ -119,7 +130,7 @@ class LimitsTable:
         return [state.number, state.history[-1].at_ms if state.history else context.time_ms]
 
     def freeze(self) -> Iterator[bytes]:
-        return map(_packed, (self.state,))
+        return map(_packed, (self.state,))  # captures the state now, and serializes it later
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         self.state = _unpacked(pieces[0]) if pieces else LimitsState()

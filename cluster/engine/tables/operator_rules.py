@@ -1,6 +1,9 @@
 """The operators' settings that decide whether a task may run: pauses, purges, renames and tenant limits.
 
 The value is replaced as a whole when the limits change, so a reader always sees one consistent state.
+
+A *purge* drops the tasks of a handler or lane that were submitted up to a given time. A *lane* is a class of tasks with
+similar cost, such as `cpu-short`.
 """
 
 from __future__ import annotations

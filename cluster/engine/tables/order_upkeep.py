@@ -1,5 +1,8 @@
 """The leader's cleanup of the order table in `task_order.py`.
 
+For each *order* (the tasks that share an order key and run one at a time), that Raft-replicated table lists the tasks'
+integer *keys*. A submit appends its key, stores the task in Kafka, and then *confirms* the key.
+
 It proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks.
 """
 
@@ -14,25 +17,32 @@ from quorate.cluster.engine.tables.key_list import AreExecuted, KeyList
 from quorate.cluster.engine.tables.task_order import PAIRS_MAX, OrderTable, remove, skip
 
 SKIP_AFTER_S = 30.0  # every repeated submit starts this time again
-POLLS_PER_PASS = 60  # over a large table
+POLLS_PER_PASS = 60  # a large table is examined in this many parts, one per poll
 
 
 class OrderUpkeep:
-    """Create a new instance for each term as the leader, because submits cannot be repeated without a leader."""
+    """Finds the commands that clean up the table.
+
+    Create a new instance for each term as the leader. Submits cannot be repeated without a leader, so the wait for a
+    confirmation must start again.
+    """
 
     def __init__(self, table: OrderTable, are_executed: AreExecuted) -> None:
         self._table, self._are_executed = table, are_executed
         self._changes: deque[tuple[float, int]] = deque()  # the table's number of changes at recent polls
-        self._unseen: Iterator[tuple[int, KeyList]] = iter(())
+        self._unseen: Iterator[tuple[int, KeyList]] = iter(())  # the orders that this pass has not examined yet
 
     def poll(self, now: float) -> list[list[Any]]:
         """Return the commands to propose. Call this about once a second."""
         table, commands, overdue = self._table, [], 0
         self._changes.append((now, table.number))
+        # Find the newest change that is at least `SKIP_AFTER_S` old. Keys that are unconfirmed since then are skipped.
         while now - self._changes[0][0] >= SKIP_AFTER_S:
             overdue = self._changes.popleft()[1]
         if 0 < table.oldest_unconfirmed <= overdue:
             commands.append(skip(overdue))
+        # Examine the first key of the next orders, and remove it if its task has finished. Unconfirmed keys are
+        # negative.
         count = max(PAIRS_MAX, len(table) // POLLS_PER_PASS)
         firsts = [(order, abs(listed[0])) for order, listed in islice(self._unseen, count)]
         if len(firsts) < count:

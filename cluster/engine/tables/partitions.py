@@ -1,10 +1,14 @@
 """The replicated table that assigns partition numbers to sessions.
 
+A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. The owner of
+*number* 3 reads partition 3 of the task topic and of every delay topic. A *grant* is one period of such ownership. The
+ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one.
+
 Sessions volunteer, and every command ends with a rebalance. A number changes hands only when its owner has released
 it, has been evicted, or has lost its session. Each grant has a new epoch.
 
-Ownership decides only who reads a partition. An evicted node may keep reading until it learns of the eviction; claims
-and the executed set, not this table, prevent a task from taking effect twice.
+Ownership decides only who reads a partition. An evicted node may keep reading until it learns of the eviction. The
+ledger's records of running and finished tasks, not this table, prevent a task from taking effect twice.
 """
 
 from __future__ import annotations
@@ -94,7 +98,10 @@ def evict_command(sessions: Collection[int]) -> list[Any]:
 
 
 class PartitionsTable:
-    """Any thread may read `state`. `on_change` is called on the Raft thread and must not block."""
+    """Stores the `PartitionsState`.
+
+    Any thread may read `state`. `on_change` is called on the Raft thread and must not block.
+    """
 
     name = "partitions"
     version = 1
@@ -106,6 +113,7 @@ class PartitionsTable:
 
     @property
     def is_unused(self) -> bool:
+        """Whether the ledger leaves this table out of snapshots."""
         return not self.state.numbers and not self.state.volunteers
 
     def apply(self, command: list[Any], context: Context) -> None:
@@ -117,6 +125,7 @@ class PartitionsTable:
                     raise CommandRefused(f"a topic has {count} partitions, but at most {NUMBERS_MAX} are supported")
                 numbers += [Ownership(NOBODY, 0, is_new)] * max(0, count - len(numbers))
                 for number, epoch, is_clean in map(_release, ended):
+                    # A release counts only if its session and epoch are those of the current grant.
                     if number < len(numbers) and numbers[number][:2] == (session, epoch) and session != NOBODY:
                         numbers[number] = Ownership(NOBODY, epoch, is_clean, numbers[number].target)
                 volunteers.pop(session, None)
@@ -148,12 +157,13 @@ def _release(fields: Any) -> Release:
 
 
 def _rebalanced(numbers: Sequence[Ownership], offers: Mapping[int, Offer], gone: Collection[int]) -> PartitionsState:
+    """Choose a target for each number. A free number is granted to it now, and another owner is asked to leave."""
     volunteers = {session: offer for session, offer in offers.items() if session not in gone}
     candidates = [session for session, offer in volunteers.items() if not offer.is_drained] or list(volunteers)
     result = []
     for old, target in zip(numbers, balanced([each.target for each in numbers], candidates), strict=True):
         if old.session == NOBODY or old.session in gone:
-            is_clean = old.is_clean and old.session == NOBODY
+            is_clean = old.is_clean and old.session == NOBODY  # an owner that is gone did not hand over
             result.append(Ownership(target, old.epoch + (target != NOBODY), is_clean, target))
         else:
             result.append(old._replace(target=target, is_leaving=old.is_leaving or target != old.session))

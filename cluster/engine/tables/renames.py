@@ -14,7 +14,7 @@ from quorate.cluster.values.refusals import no_handler
 
 
 class Rename(NamedTuple):
-    """`at_ms` is the wall clock of the node that proposed the rename."""
+    """An operator's rename of a handler. `at_ms` is the wall clock of the node that proposed it."""
 
     old: str
     new: str
@@ -28,7 +28,10 @@ def renames_of(state: LimitsState) -> dict[str, Rename]:
 
 
 def new_name(renames: Mapping[str, Rename], old: str, is_known: Callable[[str], bool]) -> Rename | None:
-    """Follow the renames of `old` to the first handler that some node has. Return None if `old` exists or none does."""
+    """Follow the renames of `old` to the first handler that some node has.
+
+    Return None if some node still has `old`, or if no node has any of its later names.
+    """
     if old not in renames or is_known(old):
         return None
     name, at_ms, visited = old, 0, set[str]()

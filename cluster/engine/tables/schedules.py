@@ -1,5 +1,9 @@
 """The replicated table of schedules, their decided fire times, and the firings that are not stored in Kafka yet.
 
+A *firing* is one occurrence of a schedule, which creates one task. A *key* is that task's integer ID. The ledger (the
+state that Raft replicates) calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to
+restore one. The functions after the class build the commands.
+
 Each fire time is decided exactly once, in order: it gets a key or is skipped. A decision names its predecessor
 (`after_ms`) and is refused unless that is the newest decision, so a leader change neither loses nor duplicates a
 firing. A firing is *open* until a node confirms that Kafka has acknowledged its record. A leader that finds an open
@@ -40,7 +44,10 @@ PIECE_ROWS = 256
 
 
 class SchedulesTable:
-    """Any thread may call `states` and `get`. `on_change` is called on the Raft thread and must not block."""
+    """Stores the state of each schedule by name.
+
+    Any thread may call `states` and `get`. `on_change` is called on the Raft thread and must not block.
+    """
 
     name = "schedules"
     version = 1
@@ -98,6 +105,7 @@ class SchedulesTable:
             schedule=schedule, number=self._number, who=who, added_ms=now_ms, changed_ms=now_ms, decided_ms=first_ms
         )
         if before is not None:
+            # A replacement keeps the schedule's progress. If its fire times differ, they start from now.
             has_same_times = times_of(before.schedule) == times_of(schedule)
             decided_ms = first_ms if schedule.at_ms else max(now_ms, before.decided_ms)
             fresh = replace(
@@ -114,6 +122,7 @@ class SchedulesTable:
         return True
 
     def _evict_if_full(self) -> None:
+        """Make room by removing a finished one-time schedule. Raises `CommandRefused` if there is none."""
         if len(self._states) < self._schedules_max:
             return
         finished = next((name for name, state in self._states.items() if state.is_over), None)
@@ -122,8 +131,10 @@ class SchedulesTable:
         del self._states[finished]
 
     def _pause(self, state: ScheduleState, is_paused: bool, who: str, now_ms: int) -> bool:
+        """Pause or resume a schedule. Return False if it is in that state already."""
         if state.is_paused == is_paused:
             return False
+        # A recurring schedule that is resumed does not catch up on the fire times of its pause.
         decided_ms = state.decided_ms if is_paused or state.schedule.at_ms else max(now_ms, state.decided_ms)
         self._put(replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_ms=decided_ms))
         return True
@@ -148,6 +159,7 @@ class SchedulesTable:
         firings: tuple[Firing, ...],
         context: Context,
     ) -> bool:
+        """Record the decision on all fire times up to `through_ms`, and open their firings."""
         times = [state.decided_ms, *(one.time_ms for one in firings)]
         if any(later <= sooner for sooner, later in pairwise(times)) or not (
             times[-1] <= through_ms <= TIME_MS_MAX and state.decided_ms < through_ms
@@ -222,6 +234,7 @@ def resume(name: str, who: str) -> list[Any]:
 
 
 def run(name: str, key: int) -> list[Any]:
+    """Return the command that fires a schedule now, as the task `key`."""
     return [OPCODE, "run", name, key]
 
 
@@ -252,6 +265,7 @@ def overtake(state: ScheduleState) -> list[Any]:
 
 
 def confirm(name: str, keys: Sequence[int]) -> list[Any]:
+    """Return the command that records that Kafka has the tasks of these firings."""
     return [OPCODE, "confirm", name, list(keys)]
 
 
@@ -289,6 +303,7 @@ def _skipped(skipped_row: Any) -> Skipped | None:
 
 
 def _firings(flat: list[Any]) -> tuple[Firing, ...]:
+    """Decode a list in which fire times and keys alternate."""
     if len(flat) % 2 or any(type(number) is not int for number in flat):
         raise CommandRefused("malformed firings")
     return tuple(map(Firing, flat[::2], flat[1::2]))

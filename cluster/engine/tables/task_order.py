@@ -1,12 +1,16 @@
 """The replicated table that decides in which order the tasks of an order key run.
 
+Tasks that share an *order key*, a value that the user chooses, run one at a time. A task's own *key* is its integer ID,
+and it is *executed* once the task has finished. The ledger (the state that Raft replicates) calls `apply` for each
+committed command, `freeze` to write a snapshot, and `load` to restore one.
+
 For each *order* (the digest of an order key), it lists the keys of the tasks. A task may start when every key before it
 is executed. Kafka cannot provide this order, because retries and copies move records, and a key's tasks lie in any
 partition.
 
 A submit *appends* its key, stores its record, and then *confirms* the key. Only a confirmed key may start. So a key
 that stays unconfirmed, because its submitter has died, can be *skipped* without ever running beside its successor.
-Confirming a key that is not listed appends it, so a stored task is never lost, even with the ledger.
+Confirming a key that is not listed appends it, so a stored task still runs even if the ledger was lost.
 
 Nothing is ever inserted before a key. A replica that lags may therefore delay a task, but cannot start one early.
 """
@@ -54,7 +58,9 @@ def skip(number: int) -> list[Any]:
 
 
 class OrderTable:
-    """All commands are safe to repeat. Any thread may read.
+    """Stores the keys of each order, with unconfirmed keys negated. All commands are safe to repeat.
+
+    Any thread may read.
 
     Attributes:
         tasks: The number of listed keys.
@@ -76,6 +82,7 @@ class OrderTable:
 
     @property
     def is_unused(self) -> bool:
+        """Whether the ledger leaves this table out of snapshots."""
         return not self.number
 
     def listed(self, order: int) -> KeyList:
@@ -86,6 +93,7 @@ class OrderTable:
         return ((order, KeyList(packed)) for order, packed in self._lists.items())
 
     def apply(self, command: list[Any], context: Context) -> list[int]:
+        """Apply a command. Return the keys that an append had to refuse because of a limit."""
         refused: list[int] = []
         match command:
             case [int(), "append", list(pairs)] if _are_pairs(pairs):
@@ -107,7 +115,10 @@ class OrderTable:
         return refused
 
     def _editing(self, pairs: Sequence[Pair], context: Context) -> Iterator[tuple[int, KeyList, dict[int, bool]]]:
-        """Yield each order, its list to change in place, and whether each of its given keys is executed."""
+        """Yield each order, its list to change in place, and whether each of its given keys is executed.
+
+        Executed keys are first removed from the start of the list. The list is stored when the caller's loop continues.
+        """
 
         def are_executed(keys: Sequence[int]) -> list[bool]:
             found = context.executed.among(keys)
@@ -134,10 +145,12 @@ class OrderTable:
                 self._lists.remove(order)
 
     def _append(self, order: int, listed: KeyList, keys: dict[int, bool]) -> list[int]:
-        known = {key for key in keys if -key in listed}
+        """Append the new keys as unconfirmed, and return those that do not fit."""
+        known = {key for key in keys if -key in listed}  # already appended, but still unconfirmed
         new = [key for key, is_executed in keys.items() if not (is_executed or key in known or key in listed)]
         capacity = max(0, min(TASKS_PER_ORDER_MAX - len(listed), TASKS_MAX - self.tasks))
         listed.extend(-key for key in new[:capacity])
+        # Insert each key at the end, so that a repeated submit restarts its wait and the oldest stays first.
         for key in (*sorted(known), *new[:capacity]):
             self._forget_unconfirmed(order, [key])
             self._unconfirmed[order, key] = self.number + 1

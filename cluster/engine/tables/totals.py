@@ -1,4 +1,8 @@
-"""Reads the handlers' cluster-wide limits from the limits table, and applies a node's shares to its executor."""
+"""Reads the handlers' cluster-wide limits from the limits table, and applies a node's shares to its executor.
+
+A *total* is such a limit, and a *share* is the part of it that one node holds in the ledger, the state that Raft
+replicates. The *executor* is the part of a node that runs tasks.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from quorate.cluster.engine.tables.limits import LimitsState
 from quorate.executor import Limits
 
 TOTAL, RATE = "total:", "rate:"  # prefixes of the names under which nodes hold shares in the ledger
-RATE_UNITS = 1000  # shares per start per minute, so that several nodes can divide a rate of 1
+RATE_UNITS = 1000  # a rate of one start per minute is this many units, so that several nodes can divide it
 
 
 def totals_of(state: LimitsState) -> Mapping[str, int]:
@@ -30,7 +34,7 @@ def within(limits: Limits, totals: Collection[str], shares: Mapping[str, int]) -
         _, _, name = subject.partition(":")
         share = shares.get(subject, 0)
         if subject.startswith(RATE):
-            rates[name] = share / RATE_UNITS / 60
+            rates[name] = share / RATE_UNITS / 60  # starts per second
         else:
             handlers[name] = min(handlers.get(name, share), share)
     return replace(limits, handlers=handlers, rates=rates or None)

@@ -28,6 +28,7 @@ FIRST_ROUND_S = 3.0
 RIGHTS_WITHIN_S = 3.0  # for a coordinator that is moving; an ACL that is missed here shows at the first commit
 RETRY_S = 0.2
 LOG_INTERVAL_S = 60.0
+# The text of an error event: an optional broker address, the reason, and an optional note on the connection's state.
 EVENT = re.compile(
     r"(?:(?:\w+://)?(?P<broker>\S+?)/\w+: )?(?P<reason>.*?)(?: \(after \d+ms in state \w+\))?", re.DOTALL
 )
@@ -44,7 +45,7 @@ class Refusals:
     def __init__(self, access: KafkaAccess, report: Callable[[str], None] | None = None) -> None:
         self._access, self._report = access, report
         self._report_at = 0.0
-        self.last: str | None = None
+        self.last: str | None = None  # the explanation of the latest refusal
         self._is_down = self._is_unreachable = False
 
     def __call__(self, error: KafkaError) -> None:
@@ -117,7 +118,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
         try:
             return admin, admin.list_topics(timeout=max(0.0, min(round_s, deadline - time.monotonic())))
         except KafkaException:
-            admin.poll(0)
+            admin.poll(0)  # delivers the error events to `refusals`
         if refusals.last is not None and refused_before:
             raise SettingsError(refusals.last)
         refused_before = refusals.last is not None
@@ -141,7 +142,8 @@ def await_kafka(kafka: KafkaAccess | str) -> None:
 def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str]) -> None:
     """Check the ACLs without which a node would wait forever. Raises `SettingsError` and `Unavailable`.
 
-    A task topic implies those of its legacy topics that exist, and their groups.
+    For a task topic, the *legacy* topics in which older versions stored its tasks are checked too, if they exist. Each
+    has a consumer group with the topic's name.
     """
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":

@@ -1,10 +1,13 @@
 """Delays offset commits until the corresponding marks are on disk, for `--sync interval`.
 
-In that mode a mark is acknowledged before it is on disk. If its offset were committed immediately and all nodes lost
-power within the interval, the task would be neither marked nor delivered again. An offset is therefore committed only
-after a flush that started after its record was completed. A flush is a ledger call that returns when its entry and all
-earlier ones are on the disks of a quorum. One flush serves all callers that asked during the previous one, so flushes
-are few under any load.
+A *mark* records a task as finished in the *ledger*, the state that Raft replicates. A caller takes a *ticket*, the
+number of a flush, and commits once that flush is over.
+
+With `--sync interval`, a mark is acknowledged before it is on disk. If its offset were committed immediately and all
+nodes lost power within the interval, the task would be neither marked nor delivered again. An offset is therefore
+committed only after a flush that started after its record was completed. A flush is a ledger call that returns when its
+entry and all earlier ones are on the disks of a quorum. One flush serves all callers that asked during the previous
+one, so flushes are few under any load.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ class FlushBarrier:
     def __init__(self, start: Callable[[], Future[None]] | None) -> None:
         self._start = start
         self._changed = threading.Condition()
-        self._started = self._succeeded = 0
+        self._started = self._succeeded = 0  # the numbers of the latest flushes that did so
         self._is_running = False
 
     def ticket(self) -> int:
@@ -61,6 +64,7 @@ class FlushBarrier:
         return True
 
     def _start_flush(self) -> int:
+        """Start a flush unless one is running, and return the ticket that covers the caller."""
         assert self._start is not None
         with self._changed:
             if self._is_running:  # another thread started a flush, possibly too early for this caller

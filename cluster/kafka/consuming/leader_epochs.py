@@ -13,6 +13,8 @@ UNKNOWN = -1  # the client library's value for a commit without an epoch
 
 
 class LeaderEpochs:
+    """The offsets at which each leader epoch starts, among the records that were read."""
+
     __slots__ = ("_starts",)
 
     def __init__(self) -> None:

@@ -1,4 +1,9 @@
-"""Reads the task log for the flow thread, and saves its progress in Kafka. `log_events.py` defines the messages.
+"""Reads the task topic for the thread that dispatches tasks, and saves that thread's progress in Kafka.
+
+The cluster *grants* this node partition numbers, and the node reads the partitions with those numbers, also in the
+*legacy topics* of older versions. A *checkpoint* is a list of a partition's unfinished offsets, stored in that
+partition so that its next owner need not scan it all. Progress is committed only once the *marks*, which record tasks
+as finished in the Raft-replicated ledger, are on disk. `log_events.py` defines the messages.
 
 Three threads have one consumer each, so that none waits for another's requests:
 
@@ -69,7 +74,7 @@ class LogScanner:
         monitor: A client with which to watch the topics while idle. Without it, the keeper's consumer stays open.
 
     Attributes:
-        partition_count: The largest partition count of these topics and the near delay tier, or 0 while unknown.
+        partition_count: The largest partition count of these topics and the shortest delay topic, or 0 while unknown.
     """
 
     def __init__(
@@ -89,8 +94,8 @@ class LogScanner:
         self._topic = self._group = tasks_topic(prefix)
         self._topics, self._near_tier = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
         self.partition_count = 0
-        self._counts: dict[str, int] = {}
-        self._probe_s = self._list_s = 0.0
+        self._counts: dict[str, int] = {}  # partition counts by topic
+        self._probe_s = self._list_s = 0.0  # when to next ask for the task topic, and for all topics
         self._outage: tuple[float, str] | None = None  # since when, and why
         self._retry_s: dict[PartitionId, float] = {}  # for partitions that could not be opened
         self._checkpoints = 0
@@ -122,6 +127,7 @@ class LogScanner:
             thread.stop(max(0.0, deadline - time.monotonic()))
 
     def assign(self, grants: Mapping[int, Grant]) -> None:
+        """Replace the grants, by partition number. Partitions are opened and closed to match."""
         if grants != self._owned.grants:
             if grants.keys() - self._owned.grants.keys():
                 self._probe_s = self._list_s = 0.0  # topics or partitions may have been added
@@ -129,6 +135,7 @@ class LogScanner:
             self._wake.set()
 
     def has_released(self, number: int, epoch: int) -> bool:
+        """Return whether the handover of this grant to the next owner is complete."""
         return self._owned.has_released(number, epoch)
 
     def save(self, progress: Progress) -> None:
@@ -144,6 +151,7 @@ class LogScanner:
 
     @property
     def trouble(self) -> str:
+        """Why Kafka cannot be read, or "". An outage is reported only after `TROUBLE_AFTER_S`."""
         if (outage := self._outage) is not None and time.monotonic() >= outage[0] + TROUBLE_AFTER_S:
             return self._refusals.last or outage[1]
         return self.refusal
@@ -234,10 +242,12 @@ class LogScanner:
                 self._outage = self._refusals.last = None
                 return
             why = self._keeper_errors.explain(topic.error)
-        self._outage = now if self._outage is None else self._outage[0], why
+        since_s = now if self._outage is None else self._outage[0]
+        self._outage = since_s, why
         self._probe_s = time.monotonic() + RETRY_S
 
     def _list_topics(self, consumer: Consumer, timeout_s: float) -> None:
+        """Update the partition counts, and close the partitions that no longer exist."""
         self._scan.missing.clear()
         found = {name: len(each.partitions) for name, each in consumer.list_topics(timeout=timeout_s).topics.items()}
         self._counts = {name: found[name] or self._counts.get(name, 0) for name in self._topics if name in found}
@@ -259,7 +269,7 @@ class LogScanner:
         unopened = [partition for partition in wanted if partition not in logs]
         self._retry_s = {partition: at_s for partition, at_s in self._retry_s.items() if partition in unopened}
         untried = [partition for partition in unopened if partition not in self._retry_s]
-        batch = [partition for partition in untried if partition[0] == untried[0][0]]
+        batch = [partition for partition in untried if partition[0] == untried[0][0]]  # those of the first topic
         if not batch and self._retry_s:  # alone, so that a partition without a leader does not fail the others
             oldest = min(self._retry_s, key=self._retry_s.__getitem__)
             batch = [oldest] if now >= self._retry_s[oldest] else []
@@ -292,7 +302,8 @@ class LogScanner:
             if values := log.saved.take_flushed(self._flushes):
                 self._checkpoints += 1
                 records = [(CHECKPOINT_KEY, value) for value in values]
-                self._producer.send(log.id[0], records, partial(_checkpoint_answered, log), log.id[1])
+                topic, number = log.id
+                self._producer.send(topic, records, partial(_checkpoint_answered, log), number)
         if commits := [commit for log in logs if (commit := log.saved.next_commit(now)) is not None]:
             try:
                 consumer.commit(offsets=commits, asynchronous=True)
@@ -320,8 +331,9 @@ class LogScanner:
             self._keeper_errors.add(error)
 
     def _delete_finished(self) -> None:
+        """Delete the records whose offsets were committed at least `kept_s` ago."""
         now = time.monotonic()
-        verified = [log for log in self._owned.logs.values() if log.anchor is None]
+        verified = [log for log in self._owned.logs.values() if log.anchor is None]  # checked for truncation
         committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
         old = {key: offset for key, offset in self._completed.committed(committed, now).items() if key in committed}
         self._deleter.delete_below(old)

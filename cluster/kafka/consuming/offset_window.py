@@ -13,13 +13,13 @@ from operator import lt
 
 
 class OffsetWindow:
-    """The offsets of one assignment of one partition, from its low watermark on. Amortized O(1) per record."""
+    """The offsets of one partition while it is assigned, from its low watermark on. Amortized O(1) per record."""
 
     __slots__ = ("_done", "_order", "_position", "committed")
 
     def __init__(self) -> None:
-        self._order: deque[int] = deque()
-        self._done: set[int] = set()
+        self._order: deque[int] = deque()  # the delivered offsets from the low watermark on
+        self._done: set[int] = set()  # those of them that are completed
         self._position: int | None = None
         self.committed: int | None = None
 

@@ -1,5 +1,8 @@
 """Finds out where the scan of a partition starts: its committed offset, its checkpoint, and whether it was truncated.
 
+A *checkpoint* is a list of a partition's unfinished offsets, stored in that partition so that its next owner need not
+scan it all. The commit's metadata holds a *pointer* to it.
+
 A commit carries the highest leader epoch that its writer had read. A leader that truncates the log has a higher epoch,
 so a record below the committed offset that has a higher epoch is a new record, which no node has read.
 """
@@ -24,8 +27,8 @@ from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, find_
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.records import PartitionId
 
-ASK_S = 4.0
-CHECKPOINT_S = 15.0
+ASK_S = 4.0  # the timeout of one request
+CHECKPOINT_S = 15.0  # the timeout for reading a checkpoint
 
 _log = logging.getLogger(__name__)
 
@@ -61,7 +64,10 @@ def epoch_of(item: Message | TopicPartition) -> int:
 
 
 class Opener:
-    """Uses a consumer of `group` that has `RANGE_PROPERTIES`, in that consumer's thread."""
+    """Reads the `Opening` of partitions.
+
+    It uses a consumer of `group` that has `RANGE_PROPERTIES`, in that consumer's thread.
+    """
 
     def __init__(self, kafka: KafkaAccess, group: str, consumer: Consumer) -> None:
         self._kafka, self._group, self._consumer = kafka, group, consumer
@@ -75,7 +81,7 @@ class Opener:
         commits = _committed(self._consumer, topic, numbers)
         lows, ends = self._offsets(topic, numbers, OFFSET_BEGINNING), self._offsets(topic, numbers, OFFSET_END)
         uncommitted = [number for number in numbers if commits[number].offset < 0 and lows[number] < ends[number]]
-        if uncommitted and topic != self._group:  # a legacy topic, whose old group has the topic's name
+        if uncommitted and topic != self._group:  # an older version's topic, whose group had the topic's name
             with closing(assigned_consumer(self._kafka, topic)) as old_group:
                 commits |= _committed(old_group, topic, uncommitted)
         try:
@@ -87,6 +93,7 @@ class Opener:
         partition, epoch = (commit.topic, commit.partition), epoch_of(commit)
         start = max(low, commit.offset)
         if may_be_truncated or start > end:
+            # Epochs only rise, so bisect for the first record with a higher epoch than the commit.
             offsets = range(low, min(start, end))
             start = low + bisect_right(offsets, epoch, key=lambda offset: self._epoch_at(partition, offset, end))
             if start < commit.offset:
@@ -94,6 +101,7 @@ class Opener:
                     "log_truncated topic=%s partition=%d committed=%d start=%d", *partition, commit.offset, start
                 )
         opening, pointer = Opening(low, start, end, epoch), parse_pointer(commit.metadata or "")
+        # A checkpoint is useless if it is behind the start, or if its records are no longer in the log.
         if pointer is None or pointer.position <= start or pointer.stop > end:
             return opening
         records = self._ranges.read(partition, pointer.first, pointer.stop, time.monotonic() + CHECKPOINT_S)
@@ -106,13 +114,14 @@ class Opener:
         return Opening(low, start, end, max(epoch, epoch_of(pieces[0])), checkpoint, pointer)
 
     def _epoch_at(self, partition: PartitionId, offset: int, end: int) -> int:
-        """Return the epoch of a record, or 0 if it has none, so that a commit without an epoch vouches for nothing."""
+        """Return the epoch of a record, or 0 if it has none. After a commit without an epoch (-1), all count as new."""
         record = next(self._ranges.read(partition, offset, end, time.monotonic() + ASK_S), None)
         if record is None:
             raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
         return max(0, epoch_of(record))
 
     def _offsets(self, topic: str, numbers: Sequence[int], which: int) -> dict[int, int]:
+        """Return each partition's first or end offset. `which` is `OFFSET_BEGINNING` or `OFFSET_END`."""
         request = [TopicPartition(topic, number, which) for number in numbers]
         found = _by_number(self._consumer.offsets_for_times(request, timeout=ASK_S))
         if any(part.offset < 0 for part in found.values()):

@@ -1,6 +1,9 @@
 """The partitions that this node currently reads, shared by the threads of the log scanner (`log_scanner.py`).
 
 One lock orders each partition's events: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
+
+The events go to the `inbox` of the thread that dispatches tasks. A *grant* is this node's ownership of one partition
+number, and its `epoch` changes with each new owner. A grant is *leaving* while it is handed over to another node.
 """
 
 from __future__ import annotations
@@ -20,13 +23,14 @@ _assignments = itertools.count(1)
 
 
 class OwnedLog:
-    """One assignment of one partition.
+    """One partition during one period of reading it, which is called an assignment.
 
     Attributes:
         position: The next offset to scan.
         anchor: The offset at which fetching starts. If the record before `position` exists, it is fetched too: its
-            epoch shows whether the log was truncated, and lets the client library detect later truncations.
+            leader epoch shows whether the log was truncated, and lets the client library detect later truncations.
             None after that check.
+        saved: What has been committed, and what is still to be.
     """
 
     def __init__(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
@@ -39,7 +43,9 @@ class OwnedLog:
 
 
 class OwnedLogs:
-    """Any thread may call these methods. `grants` and `logs` are replaced and never changed, so reading needs no lock.
+    """The open partitions, and the grants by partition number.
+
+    Any thread may call these methods. `grants` and `logs` are replaced and never changed, so reading needs no lock.
 
     Attributes:
         truncated: Partitions that were closed because their log may have been truncated, and are not open again yet.
@@ -52,6 +58,7 @@ class OwnedLogs:
         self.truncated: frozenset[PartitionId] = frozenset()
 
     def assign(self, grants: Mapping[int, Grant]) -> None:
+        """Replace the grants. Close the partitions whose grant has ended, and announce those that are now leaving."""
         with self._lock:
             self.grants = dict(grants)
             for log in self.logs.values():
@@ -65,13 +72,15 @@ class OwnedLogs:
     def open(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
         """Add a partition, unless its grant has changed while Kafka was being asked."""
         with self._lock:
-            if self.grants.get(partition[1]) == grant:
+            _, number = partition
+            if self.grants.get(number) == grant:
                 log = OwnedLog(partition, grant, opening)
                 is_clean = grant.is_clean and partition not in self.truncated
                 self.logs, self.truncated = {**self.logs, partition: log}, self.truncated - {partition}
                 self._inbox.put(Opened(log.partition, opening.start, opening.end, opening.checkpoint, is_clean))
 
     def deliver(self, log: OwnedLog, scanned: Scanned) -> None:
+        """Pass scanned records on, unless their partition has been closed or is leaving."""
         with self._lock:
             if self.logs.get(log.id) is log and not log.is_leaving:
                 self._inbox.put(scanned)
@@ -85,6 +94,7 @@ class OwnedLogs:
                 self._inbox.put(Closed(log.partition))
 
     def has_released(self, number: int, epoch: int) -> bool:
+        """Return whether a leaving grant is handed over: each partition has made its last commit or timed out."""
         with self._lock:
             grant, now = self.grants.get(number), time.monotonic()
             logs = [log for log in self.logs.values() if log.partition.number == number]

@@ -14,7 +14,7 @@ from confluent_kafka import KafkaError, Message
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 
 LOG_AGAIN_S = 60.0
-FORGOTTEN_S = 90.0  # a lasting error is repeated within half a minute
+FORGOTTEN_S = 90.0  # an error is forgotten after this, because a lasting one recurs within half a minute
 TRANSIENT = STALE_METADATA - {KafkaError.UNKNOWN_TOPIC_OR_PART} | {
     KafkaError._PARTITION_EOF,
     KafkaError._ALL_BROKERS_DOWN,
@@ -43,7 +43,7 @@ class ReaderErrors:
     """The errors of one consumer. `reader` names what it consumes."""
 
     def __init__(self, reader: str) -> None:
-        self._reader, self._log_s = reader, 0.0
+        self._reader, self._log_s = reader, 0.0  # nothing is logged before `_log_s`
         self._last: tuple[float, str] = (0.0, "")  # when, and the explanation
 
     @property

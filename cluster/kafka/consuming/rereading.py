@@ -1,4 +1,9 @@
-"""Reads ranges of the log by offset: task bodies that are not cached, and checkpoints."""
+"""Reads ranges of the log by offset: task bodies that are not cached, and checkpoints.
+
+A node caches only some bodies of its waiting tasks, and sends a `Reread` request for others when it needs them. A
+*checkpoint* is a list of a partition's unfinished offsets, stored in that partition so that its next owner need not
+scan it all.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +62,7 @@ class RangeReader:
     def __init__(self, consumer: Consumer) -> None:
         self.consumer, self.position = consumer, 0
         self._partition: PartitionId | None = None
-        self._ahead: deque[Message] = deque()
+        self._ahead: deque[Message] = deque()  # fetched, but not returned yet
 
     def read(self, partition: PartitionId, first: int, stop: int, deadline: float) -> Iterator[Message]:
         """Yield the records in `[first, stop)`, up to the end of the log.
@@ -66,6 +71,7 @@ class RangeReader:
             KafkaException: Kafka returned an error, or did not answer before `deadline` on the monotonic clock.
         """
         ahead = self._ahead
+        # Keep the current fetch if the range starts within what has been read ahead. Otherwise assign again.
         reach = max(self.position, ahead[-1].offset() or 0) if ahead else self.position
         is_continued = partition == self._partition and self.position <= first <= reach
         self.position = first
@@ -140,6 +146,7 @@ class Rereader:
         self._is_stale = True
 
     def wake(self) -> None:
+        """Interrupt the thread's wait for a request, so that it notices a stop."""
         self._requests.put(None)
 
     def _run(self) -> None:
@@ -151,6 +158,7 @@ class Rereader:
             self._close()
 
     def _next_request(self) -> tuple[Reread, float] | None:
+        """Return the next request and its deadline, or None. When idle, stop fetching, then close the consumer."""
         if self._reader is not None:
             for idle_s, give_up in ((UNASSIGN_AFTER_S, self._reader.release), (CLOSE_AFTER_S, self._close)):
                 try:
@@ -161,6 +169,7 @@ class Rereader:
         return self._requests.get_nowait()
 
     def _answer(self, request: Reread, deadline: float) -> Fetched:
+        """Read a request's range. The answer's `stop` says how far it got, and equals `first` if nothing was read."""
         records: list[Message] = []
         size, stop = 0, request.first
         if self.thread.stopping.is_set() or time.monotonic() >= deadline:

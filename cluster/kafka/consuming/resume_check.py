@@ -40,7 +40,7 @@ class ResumeCheck:
             return messages
         firsts: dict[PartitionRef, Message] = {}
         for message in messages:
-            partition_ref = record_position(message)[:2]
+            partition_ref = record_position(message)[:2]  # without the offset
             if partition_ref in self._new:
                 firsts.setdefault(partition_ref, message)
         if not firsts:
@@ -49,12 +49,14 @@ class ResumeCheck:
         return [message for message in messages if record_position(message)[:2] not in rewound]
 
     def _rewind(self, firsts: dict[PartitionRef, Message]) -> set[PartitionRef]:
+        """Seek where needed, given the first record read from each new partition. Return the rewound partitions."""
         rewound: set[PartitionRef] = set()
         try:
             committed = self._consumer.committed(
                 [TopicPartition(*partition_ref) for partition_ref in firsts], timeout=ASK_S
             )
         except KafkaException as error:
+            # Read the first records again, so that the check is repeated.
             _log.warning("committed_places_unknown why=%s", error)
             return {
                 partition_ref

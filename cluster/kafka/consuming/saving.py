@@ -1,5 +1,9 @@
 """Decides what to commit for one partition, and when to write a checkpoint.
 
+A *checkpoint* is a list of a partition's unfinished offsets, stored in that partition so that its next owner need not
+scan it all. It is written in several records, its *pieces*. A *mark* records a task as finished in the *ledger*, the
+state that Raft replicates. The *scan* is this node's own reading of the partition.
+
 New progress first waits until the ledger's marks are on disk (`flush_barrier.py`). Then its offset is committed and its
 checkpoint written. The commit points to the checkpoint only after the scan has read all of its pieces back. The
 producer's acknowledgment is not enough, because the log may have been truncated between the records that the checkpoint
@@ -40,7 +44,7 @@ class _PendingCheckpoint:
 
 
 class SavedProgress:
-    """The progress of one assignment. Any thread may call these methods.
+    """The progress of one partition while this node owns it. Any thread may call these methods.
 
     Attributes:
         leader_epoch: The highest epoch that the scan has verified.
@@ -53,12 +57,14 @@ class SavedProgress:
         self.committed: int | None = None
         self._flushing: list[tuple[int, Progress]] = []  # with their tickets; at most two
         self._pending: dict[int, _PendingCheckpoint] = {}
+        # The offset and metadata of the last commit that was sent, and of that commit once Kafka has confirmed it.
         self._sent: tuple[int, str] | None = None
         self._confirmed: tuple[int, str] | None = None
         self._sent_s = 0.0
-        self._release_s = math.inf
+        self._release_s = math.inf  # the deadline of a handover, once its last progress has arrived
 
     def add(self, progress: Progress, ticket: int, now: float) -> None:
+        """Queue progress until the ledger's flush with the number `ticket` has succeeded."""
         with self._lock:
             if len(self._flushing) == 2:  # the first keeps its ticket, so steady progress cannot postpone it forever
                 replaced = self._flushing.pop()[1]
@@ -71,7 +77,8 @@ class SavedProgress:
         """Accept the progress whose flush is over, and return the checkpoint records to write. For one thread."""
         values: list[bytes] = []
         while (first := self._first_flushing()) is not None and flushes.is_over(first[0]):
-            offset, checkpoint, checkpoint_id = first[1].offset, first[1].checkpoint, secrets.randbits(63)
+            _, progress = first
+            offset, checkpoint, checkpoint_id = progress.offset, progress.checkpoint, secrets.randbits(63)
             is_useful = checkpoint is not None and checkpoint.position > offset
             if checkpoint is not None and is_useful:
                 values += encode_checkpoint(checkpoint, checkpoint_id)
@@ -110,6 +117,7 @@ class SavedProgress:
             return TopicPartition(*self._partition, *desired, self.leader_epoch)
 
     def confirm(self, offset: int, metadata: str) -> None:
+        """Record that Kafka has acknowledged a commit."""
         with self._lock:
             if (offset, metadata) == self._sent:
                 self._confirmed, self.committed = self._sent, offset
@@ -135,6 +143,7 @@ class SavedProgress:
             return next(iter(self._flushing), None)
 
     def _record_piece(self, offset: int, value: bytes) -> None:
+        """Note a scanned piece. Once a checkpoint is complete, point to it, and stop waiting for it and older ones."""
         piece = decode_piece(value)
         if (pending := self._pending.get(piece.id)) is not None:
             pending.offsets.setdefault(piece.number, offset)
@@ -149,4 +158,5 @@ class SavedProgress:
         Its records then still exist: they lie at or above its position, and only records below the offset are deleted.
         """
         pointer = self._pointer
-        return self._offset, pointer.metadata if pointer is not None and pointer.position > self._offset else ""
+        metadata = pointer.metadata if pointer is not None and pointer.position > self._offset else ""
+        return self._offset, metadata

@@ -1,4 +1,4 @@
-"""The scan: reads the owned partitions to their ends, and passes their records to the flow thread's inbox.
+"""The scan: reads the owned partitions to their ends, and passes their records to the dispatching thread's inbox.
 
 While the inbox is full, the consumer is not polled, so the client library stops at its read-ahead limit. Each fetch
 takes a bounded share of every partition, so a large backlog does not starve the other partitions.
@@ -39,6 +39,7 @@ class Scan:
     Attributes:
         wake: Set this when a partition has been opened.
         missing: Set when Kafka reports that a topic does not exist.
+        records: The number of records scanned so far.
     """
 
     def __init__(self, owned: OwnedLogs, inbox: LogInbox, errors: ReaderErrors, changed: Callable[[], None]) -> None:
@@ -50,6 +51,7 @@ class Scan:
         self.records = 0
 
     def step(self, consumer: Consumer) -> None:
+        """Follow changes of ownership, and read one batch. Wait if there is no partition or the inbox is full."""
         self.wake.clear()
         self._follow_ownership(consumer)
         if not self._assigned:
@@ -90,7 +92,10 @@ class Scan:
             self._handle_error(message)
 
     def _deliver(self, log: OwnedLog, records: list[Message]) -> None:
+        """Pass on one partition's records, or reopen the partition if its log was truncated."""
         saved, first, last_epoch = log.saved, records[0], epoch_of(records[-1])
+        # Fetching starts at the *anchor*, the last record that was already read. If it has a newer leader epoch now, or
+        # if any other old offset appears, the log was truncated.
         if (first.offset() or 0) < log.position:
             is_replaced = saved.leader_epoch != UNKNOWN and epoch_of(first) > saved.leader_epoch
             if first.offset() != log.anchor or is_replaced:
@@ -104,6 +109,8 @@ class Scan:
             self.records += len(offsets)
             groups = [] if log.is_leaving else group_records(log.id[0], offsets, keys, values)
             self._owned.deliver(log, Scanned(log.partition, groups, log.position, records[0].timestamp()[1]))
+            # Some records were not passed on as tasks. They may be this node's checkpoints, which the next commit can
+            # name.
             if sum(len(group.offsets) for group in groups) < len(offsets):
                 saved.scanned(offsets, values)
                 self._changed()

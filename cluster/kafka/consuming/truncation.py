@@ -30,7 +30,8 @@ class TruncationDetector:
         last_epoch, end = self._seen.get(partition_ref, (epoch, offset))
         is_truncated = epoch > last_epoch and offset < end
         if is_truncated or epoch >= last_epoch:
-            self._seen[partition_ref] = epoch, offset + 1 if is_truncated else max(end, offset + 1)
+            new_end = offset + 1 if is_truncated else max(end, offset + 1)
+            self._seen[partition_ref] = epoch, new_end
         if is_truncated or partition_ref not in self._epochs:
             self._epochs[partition_ref] = LeaderEpochs()
         self._epochs[partition_ref].read(offset, epoch)

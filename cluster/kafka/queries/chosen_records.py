@@ -41,5 +41,6 @@ def read_chosen(
 
 
 def _next_span(offsets: deque[int]) -> Span:
+    """Return the range from the first offset up to the first gap that is worth seeking past."""
     last = next((one for one, following in pairwise(offsets) if following - one > GAP_RECORDS_MAX), offsets[-1])
     return Span(offsets[0], last + 1)

@@ -28,7 +28,8 @@ MONITOR_S = 0.5
 class LagReader:
     """Compares the offsets of one group with the ends of those `topics` that exist. It is not thread-safe.
 
-    While there is no lag, `monitor` is enough to see that nothing was written, and the reader closes its own client.
+    `monitor` is a consumer that the node keeps open anyway. While there is no lag, it is enough to see that nothing was
+    written, so the reader closes its own client.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class LagReader:
             self._partitions_until = 0.0
             raise Unavailable(f"the backlog cannot be read from Kafka: {error}") from error
         self.committed, self.ends = committed, ends
+        # A partition without a commit counts from its first retained record.
         self.open = {
             partition: max(0, end - committed.get(partition, begins.get(partition, end)))
             for partition, end in ends.items()
@@ -75,6 +77,7 @@ class LagReader:
         return lags
 
     def _is_still_empty(self) -> bool:
+        """Return whether the last read found no lag, and the monitor shows that nothing has been written since."""
         if self._monitor is not None and self.open and not any(self.open.values()):
             with suppress(KafkaException, Unavailable), self._monitor.use(MONITOR_S) as client:
                 self._refresh_partitions(client, MONITOR_S)
