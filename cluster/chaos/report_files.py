@@ -1,8 +1,8 @@
 """Writes the report of a chaos run, with everything needed to investigate and repeat it.
 
-Start with `report.html`. `run.json` has the seed, the plan, the injected faults and the verdict. `nodes.log` merges the
-logs of all nodes and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite` are written during the
-run.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Its report starts at `report.html`.
+`run.json` has the seed, the planned and the injected faults, and the verdict. `nodes.log` merges the logs of all nodes
+and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite` are written during the run.
 """
 
 from __future__ import annotations
@@ -60,6 +60,7 @@ def _lines(log: Path) -> Iterator[Line]:
 
 
 def _fault_lines(faults: Sequence[InjectedFault]) -> list[Line]:
+    """Return log lines for the start and end of each fault, with millisecond timestamps like those of the nodes."""
     lines: list[Line] = []
     for fault in faults:
         targets = f" ({', '.join(fault.names)})" if fault.names else ""

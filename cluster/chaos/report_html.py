@@ -1,7 +1,8 @@
 """Renders a chaos run as a self-contained HTML page, with a timeline of faults and task latencies.
 
-A recovery appears as a slope: tasks accepted during a fault run when it ends, so the earliest wait longest. All text is
-escaped.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. In the timeline, a recovery appears as
+a slope: tasks that were accepted during a fault all run when it ends, so the earliest of them have the highest latency.
+A *key* is a task's integer ID. All text is escaped.
 """
 
 from __future__ import annotations
@@ -16,12 +17,13 @@ from quorate.cluster.chaos.checking.measurements import first_runs, recovery_tim
 from quorate.cluster.chaos.result import RunResult
 
 BROKER = "broker"
-LEFT, RIGHT, ROW, PLOT = 90, 20, 24, 260  # pixels
+# In pixels: the two margins, the height of one row of fault bars, and the height of the latency plot
+LEFT, RIGHT, ROW, PLOT = 90, 20, 24, 260
 WIDTH_MIN, WIDTH_MAX, PIXELS_PER_S = 1100, 30_000, 7
 SHORTEST_S, LONGEST_S = 0.001, 100.0  # range of the latency axis
 DOTS_MAX = 20_000
 VIOLATIONS_MAX = 200
-TICKS_S = (5, 10, 30, 60, 300, 600, 3600)
+TICKS_S = (5, 10, 30, 60, 300, 600, 3600)  # the possible intervals between the labels of the time axis
 TICKS_MAX = 40
 
 STYLE = """
@@ -95,8 +97,10 @@ def _fault_table(result: RunResult) -> str:
 
 
 class _Chart:
+    """The SVG timeline: a row of fault bars for each node and for the broker, above a plot of task latencies."""
+
     def __init__(self, result: RunResult) -> None:
-        self._verdict, self._history = result, result.history
+        self._result, self._history = result, result.history
         history = self._history
         self._start_s = history.started_s
         ends = [fault.ended_s for fault in history.faults] + [
@@ -114,13 +118,16 @@ class _Chart:
         return f'<svg width="{width:.0f}" height="{height}" role="img" aria-label="Faults and task latency">{"".join(parts)}</svg>'
 
     def _x(self, at_s: float) -> float:
+        """Return the horizontal position of a wall-clock time."""
         return LEFT + self._width * min(1.0, max(0.0, (at_s - self._start_s) / self._length_s))
 
     def _y(self, wait_s: float) -> float:
+        """Return the vertical position of a latency, on a logarithmic scale."""
         share = math.log(min(LONGEST_S, max(SHORTEST_S, wait_s)) / SHORTEST_S) / math.log(LONGEST_S / SHORTEST_S)
         return self._bottom - PLOT * share
 
     def _grid(self) -> Iterable[str]:
+        """Draw the row names, the latency lines and the labels of the time axis."""
         for index, name in enumerate(self._rows):
             yield f'<text x="0" y="{ROW * index + 16}">{name}</text>'
         for wait_s, label in (
@@ -141,7 +148,7 @@ class _Chart:
         """Draw a bar for each process that the fault affected, and shade its period in the latency plot."""
         x = self._x(fault.began_s)
         width = max(3.0, self._x(fault.ended_s) - x)
-        kind = f'class="{fault.kind.partition(" ")[0]}"'
+        kind = f'class="{fault.kind.partition(" ")[0]}"'  # the first word of the fault's name selects its color
         title = f"<title>{escape(fault.kind)} at {fault.began_s - self._start_s:.1f} s for {fault.ended_s - fault.began_s:.1f} s</title>"
         for name in fault.names or (BROKER,):
             y = ROW * self._rows.index(name) + 4
@@ -150,14 +157,14 @@ class _Chart:
 
     def _dots(self) -> Iterable[str]:
         """Draw a dot per task, keeping the slowest if there are too many, and a ring around each violation."""
-        runs = first_runs(self._history)
+        runs = first_runs(self._history)  # the time of each task's first effect, by key
+        # Duplicate submits share a key. In reverse order, the earliest of them sets the due time.
         due = {
             submit.key: max(submit.accepted_s, submit.asked_s + submit.delay_s)
             for submit in reversed(self._history.accepted)
         }
-        waits = sorted(((runs[key] - due_s, due_s) for key, due_s in due.items() if key in runs), reverse=True)[
-            :DOTS_MAX
-        ]
+        all_waits = ((runs[key] - due_s, due_s) for key, due_s in due.items() if key in runs)
+        waits = sorted(all_waits, reverse=True)[:DOTS_MAX]
         yield f'<path class="dots" d="{"".join(f"M{self._x(due_s):.1f} {self._y(wait_s):.1f}h0" for wait_s, due_s in waits)}"/>'
         for key, message in self._violations_by_key().items():
             if key in due:
@@ -167,7 +174,7 @@ class _Chart:
     def _violations_by_key(self) -> dict[int, str]:
         found: Sequence[tuple[int, str]] = [
             (key, violation.message)
-            for violations in self._verdict.violations.values()
+            for violations in self._result.violations.values()
             for violation in violations[:VIOLATIONS_MAX]
             for key in violation.keys
         ]

@@ -1,4 +1,9 @@
-"""The result of a chaos run: the violations of each invariant, and statistics that show what was tested."""
+"""The result of a chaos run: the violations of each invariant, and statistics that show what was tested.
+
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Its `History` has the accepted
+submits, the injected faults and the tasks' observed effects. An *invariant* is a guarantee that is checked against that
+history. *Maintenance* is an operator action during a fault, such as a rolling restart.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +45,7 @@ class RunResult:
         """Return the object that `--json` prints."""
         recovery_s = recovery_times(self.history)
         return {
-            "kept": self.has_passed,
+            "kept": self.has_passed,  # whether the cluster kept all its guarantees
             "seed": self.run_config.seed,
             "minutes": self.run_config.length_s / 60,
             "nodes": self.run_config.nodes,

@@ -2,6 +2,15 @@
 
 The cluster has its own directory and brokers, uses only loopback, and is always stopped. Effects are read after all its
 processes have exited, so that late effects are included.
+
+Terms:
+
+- An *effect* is a task's visible result: a line in `effects.log`, or a transfer between accounts in the *bank*.
+- The *history* is everything that the run observed. The caller checks the invariants against it.
+- The *sandbox* is the handle through which faults act on the nodes, the brokers and the network.
+- *Maintenance* is an operator action during a fault, such as a rolling restart.
+- A fault has *trouble* if something went wrong while it was injected or ended, such as a node not coming back.
+- A *key* is a task's ID. The *ledger* is the state that Raft replicates.
 """
 
 from __future__ import annotations
@@ -55,9 +64,9 @@ RECOVERY_TIMEOUT_S = 60.0  # time for all tasks to finish after the last fault
 FINAL_LOAD_S = 2.0  # final period of load on the recovered cluster
 POLL_S = 0.5
 CLIENT_TIMEOUT_S = 10.0
-EXTRA_WORKERS = 2  # for the first node, which therefore borrows tasks from the others
-EXPLAINED_MAX = 5
-PREFIX = "quorate"
+EXTRA_WORKERS = 2  # for the first node, which therefore also runs tasks from the other nodes' partitions
+EXPLAINED_MAX = 5  # how many unfinished tasks the cluster is asked to explain
+PREFIX = "quorate"  # of the Kafka topic names
 SETTING_PREFIX = "QUORATE_"  # such variables configure a real cluster, and are hidden from this one
 INHERITED_VARIABLES = ("QUORATE_CACHE",)
 
@@ -72,7 +81,8 @@ class RunConfig:
     """The parameters of a run.
 
     Attributes:
-        module, task, guarantee: The user's own handler and its guarantee.
+        length_s: How long faults are injected.
+        module, task, guarantee: The module, name and delivery guarantee of the user's own handler, if any.
         witness: Where that handler's effects can be read.
         database: The URL of a PostgreSQL server for the accounts.
         settings: The nodes' settings, from the file `config` if there is one.
@@ -152,12 +162,14 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
             add_limits_and_schedule(client, effects)
         sandbox.orders.start()
         offsets = OffsetWatch(sandbox.brokers.bootstrap, PREFIX)
-        # Otherwise Kafka acknowledges records before they are readable.
+        # The watch samples which tasks Kafka would deliver again. It is useless with several brokers and `acks=1`,
+        # because Kafka then acknowledges records before they are readable.
         if run_config.brokers == 1 or run_config.settings.acks == "all":
             offsets.start()
             cleanup.callback(offsets.stop)
         submitter = Submitter(sandbox.addresses, draw, folder / "submits.jsonl")
         started_s = time.time()
+        # These tasks wait behind a rate limit until the faults are over. The regular submits use positive numbers.
         submitter.submit_backlog({-number: backlog_task(-number, effects) for number in range(1, BACKLOG_TASKS + 1)})
         submitter.start()
         cleanup.callback(submitter.stop, 0.0)
@@ -174,12 +186,15 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
 
 def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: ExitStack) -> Sandbox:
     """Start the network, the brokers and the nodes. `cleanup` stops them in reverse order."""
+    # Each node has its own Kafka listener, so that its link to Kafka can be disturbed separately.
     listeners = [f"NODE{number + 1}" for number in range(run_config.nodes)]
     brokers = Brokers(folder, run_config.brokers, listeners, PROXY_HOST)
     kafka = [brokers.addresses_of(listener) for listener in listeners]
     modules = [HANDLERS, *([run_config.module] if run_config.module else [])]
+    # Simulates clock and disk faults inside each node's processes.
     machines = Machines(folder / "machines", [f"node{number + 1}" for number in range(run_config.nodes)])
-    workers, special = run_config.settings.workers or 1, f"node{run_config.nodes}"
+    workers = run_config.settings.workers or 1
+    special = f"node{run_config.nodes}"  # the only node with the handler `chaos_special`
     cluster = LocalCluster(
         folder,
         run_config.nodes,
@@ -205,7 +220,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     brokers.start()
     cleanup.callback(cluster.down)
     cluster.up()
-    orders = Orders(",".join(node["api"] for node in nodes), folder, effects)
+    orders = Orders(",".join(node["api"] for node in nodes), folder, effects)  # the transactional outbox workload
     cleanup.callback(orders.close)
     sandbox = Sandbox(cluster, brokers, network, machines, orders, run_config.settings.grace_s)
     cleanup.callback(sandbox.close)
@@ -265,6 +280,7 @@ def _unexpected_exits(sandbox: Sandbox) -> list[InjectedFault]:
 
 
 def _target_nodes(planned: PlannedFault, kind: Fault, sandbox: Sandbox) -> tuple[str, ...]:
+    """Return the names of the nodes to disturb: the current leader if the fault targets it, or the planned ones."""
     leader = sandbox.leader() if kind.target is Target.LEADER else None
     return (leader,) if leader else tuple(sandbox.names[index] for index in planned.places)
 
@@ -278,6 +294,7 @@ def _inject_with_maintenance(
     with ThreadPoolExecutor(1, "chaos-maintenance") as operator:
         maintenance = operator.submit(maintain, planned.maintenance, sandbox.names[planned.maintained], sandbox)
         began_s = time.time()
+        # This placeholder is returned if the fault is skipped, so that the maintenance is still recorded.
         injected = InjectedFault(
             kind=NO_FAULT, names=(sandbox.names[planned.maintained],), began_s=began_s, ended_s=began_s
         )
@@ -317,7 +334,7 @@ def _await_recovery(
     """Wait up to `RECOVERY_TIMEOUT_S` for the cluster to recover and finish all tasks. Return the history so far."""
     progress("fault injection is complete; waiting for all tasks to finish")
     deadline = time.monotonic() + RECOVERY_TIMEOUT_S
-    missing = sandbox.await_ready(time.monotonic() + READY_TIMEOUT_S)
+    unready_nodes = sandbox.await_ready(time.monotonic() + READY_TIMEOUT_S)
     released_s = time.time()
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         release_backlog(client, deadline)
@@ -325,6 +342,7 @@ def _await_recovery(
     accepts_submits = submitter.stop(max(0.0, deadline - time.monotonic()))
     if submitter.is_user_task_refused:
         raise Refused(submitter.refused)
+    # With `acks=1`, a broker failover may lose acknowledged tasks. Do not wait for those.
     lost = may_be_lost(submitter.accepted, faults)
     task_types = {submit.key: submit.work for submit in submitter.accepted if submit.key not in lost}
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
@@ -340,7 +358,7 @@ def _await_recovery(
         effects=(),
         states=states,
         explained=explained,
-        missing_nodes=missing,
+        missing_nodes=unready_nodes,
         accepts_submits=accepts_submits,
         refused=submitter.refused,
         faults=faults,
@@ -357,7 +375,10 @@ def _await_recovery(
 
 
 def _await_settled(client: Client, task_types: Mapping[int, TaskType], deadline: float) -> dict[int, TaskState]:
-    """Return each key's state once all have settled or the deadline passes. Empty if no node answers."""
+    """Return each key's state once all have settled or the deadline passes. Empty if no node answers.
+
+    A task has *settled* if it has finished. A task of the user's handler may also be retrying or awaiting an operator.
+    """
     states: dict[int, TaskState] = {}
     unsettled = list(task_types)
     while unsettled:
@@ -371,6 +392,7 @@ def _await_settled(client: Client, task_types: Mapping[int, TaskType], deadline:
 
 
 def _explain(client: Client, keys: Sequence[int]) -> dict[int, str]:
+    """Return the cluster's explanation of why each of these tasks has not finished."""
     explained: dict[int, str] = {}
     for key in keys:
         try:

@@ -1,4 +1,9 @@
-"""Logs each chaos run as one line of JSON, and summarizes such a log as a table."""
+"""Logs each chaos run as one line of JSON, and summarizes such a log as a table.
+
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. In a log entry, `kept` says whether
+all invariants held, and `broken` counts the violations of each. A fault's *recovery time* runs from its end until all
+earlier tasks have run.
+"""
 
 from __future__ import annotations
 
@@ -110,5 +115,6 @@ def _row(kind: str, waits: Iterable[float]) -> str:
     ranked = sorted(waits)
     if not ranked:
         return f"| {kind} | 0 | | | |"
-    p50, p99 = (ranked[max(0, -(-len(ranked) * part // 100) - 1)] for part in (50, 99))
+    # `-(-a // b)` divides and rounds up. Ranks start at 1, and list indexes at 0.
+    p50, p99 = (ranked[max(0, -(-len(ranked) * percent // 100) - 1)] for percent in (50, 99))
     return f"| {kind} | {len(ranked)} | {p50:.1f} s | {p99:.1f} s | {ranked[-1]:.1f} s |"

@@ -1,7 +1,10 @@
 """The sandbox of a chaos run: its temporary nodes, workers, brokers and network.
 
-Faults act on the cluster through this class. Signals are sent by process ID, and only to processes that this run
-started.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Faults act on the cluster through this
+class. Signals are sent by process ID, and only to processes that this run started.
+
+The *ledger* is the state that Raft replicates to every node. A node stores its copy in *journal* files. It opens a
+*session* in the ledger once its copy has caught up.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ from quorate.cluster.local.processes import children_of, send_signal
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.views import NodeView
 
-LEADER_WITHIN_S = 3.0  # there may be no leader, which must not delay a fault for long
+LEADER_WITHIN_S = 3.0  # short, so that a cluster without a leader does not delay a fault for long
 WORKER_WITHIN_S = 10.0  # the node may have just started
 SHUTDOWN_S = 20.0  # time for a node to shut down, in addition to its grace period
 LEDGER_TIMEOUT_S = 60.0  # time until a node writes to its ledger; on a busy machine the others may still be starting
@@ -36,13 +39,19 @@ POLL_S = 0.1
 LARGE_SUBMIT_TIMEOUT_S, LARGE_TASK_BYTES = 2.0, 100_000
 FEW_DESCRIPTORS = 3  # only stdin, stdout and stderr
 LEDGER = "ledger"  # subdirectory of a node's data directory
-LOG_RESERVE_BYTES = 1 << 13
+LOG_RESERVE_BYTES = 1 << 13  # how much `node.log` may still grow after `fail_disk`
 
 
 class Sandbox:
     """A running `cluster`, whose nodes reach each other and `brokers` through `network`.
 
-    `grace_s` is the nodes' grace period. `is_aborted` is set when the run is aborted, to stop concurrent maintenance.
+    `machines` simulates clock and disk faults, and `orders` is the outbox workload, whose relay process can be killed.
+    `grace_s` is the nodes' grace period for a shutdown.
+
+    Attributes:
+        is_aborted: Set when the run is aborted, to stop an operator action that runs during a fault.
+        peers: The Raft address of each node, by name.
+        addresses: The nodes' API addresses, separated by commas.
     """
 
     def __init__(
@@ -61,6 +70,7 @@ class Sandbox:
         self.names = tuple(str(node["name"]) for node in nodes)
         self.peers = {str(node["name"]): str(node["peer"]) for node in nodes}
         self.addresses = ",".join(node["api"] for node in nodes)
+        # The limits to restore: the process, the resource, and its previous soft and hard limit.
         self._limited: list[tuple[psutil.Process, int, tuple[int, int]]] = []
         self._expected_exits: dict[str, int] = {}  # by node name: the ID of a process that a fault may cause to exit
         self._client = Client(self.addresses, timeout_s=5.0)
@@ -69,6 +79,7 @@ class Sandbox:
         self._client.close()
 
     def views(self) -> list[NodeView]:
+        """Return the status report of each node that answers."""
         try:
             return self._client.nodes()
         except QuorateError:
@@ -116,17 +127,17 @@ class Sandbox:
             self._cluster.start_node(name)
 
     def restart(self, name: str) -> None:
+        """Stop a node gracefully and start it again. If that fails, abort the node and raise `Unavailable`."""
         try:
             self._cluster.restart_node(name, timeout_s=self._grace_s + SHUTDOWN_S)
         except Unavailable:
-            self._expected_exits[name] = self._pid(
-                name
-            )  # report the failed restart, not the exit that the signal causes
+            # Report the failed restart, not the exit that the signal causes.
+            self._expected_exits[name] = self._pid(name)
             self.signal([name], SIGABRT)  # makes the node dump the stack of each thread into its log
             raise
 
     def fail_disk(self, name: str) -> None:
-        """Limit the node's file size to that of its journal, but leave enough for the log to record why it exits."""
+        """Make the node's journal writes fail by limiting its file size. Its log can still record why it exits."""
         process, folder = self._process(name), self._folder(name)
         if process is not None:
             journal_bytes = max(file.stat().st_size for file in (folder / LEDGER).glob("journal-*"))
@@ -169,10 +180,12 @@ class Sandbox:
         if process is not None:
             with suppress(psutil.NoSuchProcess):
                 before = process.rlimit(resource)
-                process.rlimit(resource, (new_limit(process), before[1]))
+                _, hard_limit = before
+                process.rlimit(resource, (new_limit(process), hard_limit))
                 self._limited.append((process, resource, before))
 
     def lift_limits(self) -> None:
+        """Restore the limits that `limit_descriptors` and `limit_memory` lowered."""
         while self._limited:
             process, resource, before = self._limited.pop()
             with suppress(psutil.NoSuchProcess):
@@ -202,7 +215,10 @@ class Sandbox:
             file.write(bytes([byte ^ (1 << random.randrange(8))]))
 
     def start_damaged(self, name: str) -> None:
-        """Start a node with a damaged ledger. If it refuses, delete the ledger as it advises. Raises `Unavailable`."""
+        """Start a node whose ledger is damaged, and wait until it has caught up. Raises `Unavailable`.
+
+        If the node exits and reports the damage, delete its ledger, as its message advises, and start it again.
+        """
         log = self._folder(name) / "node.log"
         log_start = log.stat().st_size
         self.start([name])

@@ -1,7 +1,7 @@
 """Loads the user's own handler and node settings for a chaos run.
 
-Only settings that affect a node's behavior are used. Addresses, directories and secrets belong to a real cluster, which
-the run must never reach.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Only settings that affect a node's
+behavior are used. Addresses, directories and secrets belong to a real cluster, which the run must never reach.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from quorate.cluster.values.refusals import no_handler
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor import Executor, ExecutorError, Handler
 
+# The type of each setting that is taken from the user's file
 USED_SETTINGS = {
     "acks": str,
     "grace_s": float,
@@ -33,7 +34,7 @@ DEFAULTS = NodeSettings(listen="localhost:1", kafka="localhost:1", data_dir=Path
 
 def load_user_settings(file: Path) -> tuple[NodeSettings, list[str]]:
     """Return the settings to use from `file`, and the names of the ignored ones. Raises `SettingsError`."""
-    known = [setting for setting in fields(NodeSettings) if "help" in setting.metadata]
+    known = [setting for setting in fields(NodeSettings) if "help" in setting.metadata]  # those that users can set
     switches = {setting.name for setting in known if isinstance(setting.default, bool)}
     values = read_settings(file, {setting.name for setting in known}, switches)
     used: dict[str, Any] = {}
@@ -47,12 +48,13 @@ def load_user_settings(file: Path) -> tuple[NodeSettings, list[str]]:
                 "a whole number" if USED_SETTINGS[name] is int else "a number of seconds, or a duration such as 5m"
             )
             raise SettingsError(f"--config {file}: {name} must be {expected}, not {values[name]!r}") from None
-    return replace(DEFAULTS, **used).checked(), sorted(
-        {name.partition(".")[0] for name in values.keys() - USED_SETTINGS}
-    )
+    # The entries of a TOML table, such as "kafka.client.id", are reported under the table's name.
+    ignored = {name.partition(".")[0] for name in values.keys() - USED_SETTINGS}
+    return replace(DEFAULTS, **used).checked(), sorted(ignored)
 
 
 def environment_of(settings: NodeSettings) -> dict[str, str]:
+    """Return the environment variables that pass the used settings to a node."""
     return {f"QUORATE_{name.upper()}": str(getattr(settings, name)) for name in USED_SETTINGS}
 
 

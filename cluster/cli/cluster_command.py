@@ -21,17 +21,19 @@ def with_client(command: Command) -> Command:
 
 
 def with_client_reserving(keys_block: int) -> Callable[[Command], Command]:
-    """Like `with_client`, with a client that reserves `keys_block` keys at a time."""
+    """Like `with_client`, with a client that reserves `keys_block` task IDs from the cluster at a time."""
     return partial(_add_client, keys_block)
 
 
 def _add_client(keys_block: int, command: Command) -> Command:
+    """Wrap `command`, and show Typer a signature that has --api and --dir instead of the `client` parameter."""
+
     @wraps(command)
     def wrapper(*, api: str | None, directory: Path | None, **options: Any) -> None:
         with reporting_errors(), client_for(api, directory, keys_block=keys_block) as client:
             command(client, **options)
 
-    parameters = [
+    _client_parameter, *own_parameters = [
         parameter.replace(kind=Parameter.KEYWORD_ONLY)
         for parameter in signature(command, eval_str=True).parameters.values()
     ]
@@ -41,5 +43,5 @@ def _add_client(keys_block: int, command: Command) -> Command:
     ]
     del wrapper.__wrapped__  # otherwise Typer would read the wrapped function's type hints
     wrapper.__annotations__ = {}
-    wrapper.__signature__ = Signature([*parameters[1:], *cluster_parameters])  # type: ignore[attr-defined]
+    wrapper.__signature__ = Signature([*own_parameters, *cluster_parameters])  # type: ignore[attr-defined]
     return wrapper

@@ -11,7 +11,7 @@ import typer
 from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
-# The package and the title of each panel, in the order of `quorate --help`
+# The commands in each panel of `quorate --help`, in order. A key is the commands' package and the panel's title.
 _PANELS = {
     ("local", "Try it locally"): ("demo", "up", "down"),
     ("submitting", "Submit and follow tasks"): (
@@ -49,6 +49,7 @@ class Commands(Mapping[str, Any]):
 
 @cache
 def _load(name: str, package: str, panel: str) -> Any:
+    """Import the function or Typer group called `name`, and convert it to a Click command in the help `panel`."""
     found = getattr(import_module(f"quorate.cluster.cli.{package}.{_MODULES.get(name, name)}"), name)
     if isinstance(found, typer.Typer):
         found.info.name = name
@@ -70,6 +71,8 @@ def _unwrap_help(command: Any) -> None:
 
 
 class CommandGroup(TyperGroup):
+    """The top-level `quorate` group, whose subcommands are imported when they are first used."""
+
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.commands = Commands()  # type: ignore[assignment]  # nothing is added to it

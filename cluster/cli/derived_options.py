@@ -24,6 +24,7 @@ def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[
     def derive(command: Callable[..., None]) -> Callable[..., None]:
         hints = get_type_hints(settings)
         option_fields = [field for field in fields(settings) if "help" in field.metadata]
+        # The command's first parameter receives the settings, so it is not an option.
         parameters = list(signature(command, eval_str=True).parameters.values())[1:]
 
         @wraps(command)
@@ -42,6 +43,7 @@ def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[
 
 
 def _parameters(option_fields: list[Field[Any]], hints: dict[str, Any]) -> Iterator[Parameter]:
+    """Yield a keyword parameter for each field, annotated with its Typer option."""
     for field in option_fields:
         hint, default = hints[field.name], field.default
         if isinstance(default, tuple):
@@ -59,6 +61,7 @@ def _parameters(option_fields: list[Field[Any]], hints: dict[str, Any]) -> Itera
 
 
 def _value(field: Field[Any], value: Any) -> Any:
+    """Convert an option's value for its field. A tuple is split at commas, or like a shell line if `are_words`."""
     if not isinstance(field.default, tuple):
         return value
     if field.metadata.get("are_words"):

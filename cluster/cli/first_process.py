@@ -1,7 +1,7 @@
 """Reaps orphaned processes and forwards signals when the command is PID 1, as in a container.
 
-The command itself continues in a child process. Otherwise, waiting for any process would consume the exit statuses that
-other parts of the node wait for.
+PID 1 forks, and the command continues in the child. If both were one process, the `os.wait` that reaps orphans would
+also consume the exit statuses of the command's own subprocesses.
 """
 
 from __future__ import annotations
@@ -40,4 +40,4 @@ def fork_if_pid_1() -> None:
         if pid == child_pid:
             code = os.waitstatus_to_exitcode(status)
             sys.stdout.flush()
-            os._exit(code if code >= 0 else 128 - code)
+            os._exit(code if code >= 0 else 128 - code)  # as in a shell, death by signal N becomes 128 + N

@@ -43,7 +43,7 @@ def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) 
 
 
 def key_argument(help: str) -> Any:
-    """Return an argument that takes task keys, as numbers or in the UUID form of Celery's task IDs."""
+    """Return an argument that takes task keys (integer IDs), as numbers or in the UUID form of Celery's task IDs."""
 
     def key(text: str) -> int:
         if (found := parse_key(str(text))) is None:
@@ -92,7 +92,10 @@ def error_exit(message: str, code: int) -> typer.Exit:
 
 
 def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEYS_BLOCK) -> Client:
-    """Return a client for --api or --dir, or else $QUORATE_API. Raises `SettingsError` if no cluster is given."""
+    """Return a client for --api or --dir, or else $QUORATE_API. Raises `SettingsError` if no cluster is given.
+
+    `keys_block` is the number of task keys that the client reserves from the cluster at a time.
+    """
     if api and directory:
         raise SettingsError("--api and --dir were both given: use one")
     addresses = api or (api_addresses(directory) if directory else os.environ.get("QUORATE_API", ""))
@@ -106,6 +109,7 @@ def seconds(value_s: float) -> str:
     if value_s <= 0:
         return "0"
     for unit, size_s in (("d", 86_400.0), ("h", 3600.0), ("min", 60.0), ("s", 1.0), ("ms", 1e-3)):
+        # Minutes and larger units start at two, so that 90 seconds is "90 s" and not "1.5 min".
         if value_s >= 2 * size_s or (unit in ("s", "ms") and value_s >= size_s):
             return f"{value_s / size_s:.3g} {unit}"
     return f"{value_s * 1e6:.3g} µs"

@@ -20,12 +20,14 @@ def api_access(
 ) -> tuple[tuple[str, ...], Access | None]:
     """Return the addresses and credentials from the arguments or the environment. Raises `SettingsError`.
 
-    A client in a handler that has no address from either uses the node that runs the handler.
+        If neither gives an address and this process is a worker, the client uses the worker's own node, with the
+    credentials that the node has put into the environment.
     """
     addresses = addresses or os.environ.get("QUORATE_API", "")
     if not addresses and (own := OwnNode.read(os.environ)):
         return parse_addresses(own.api), _access(token or own.token, ca or own.ca, certificate or own.certificate)
-    return parse_addresses(addresses or transports().address), _access(
+    parsed = parse_addresses(addresses or transports().address)  # only a test's transport has a default address
+    return parsed, _access(
         token or os.environ.get("QUORATE_TOKEN", "").strip(),
         ca or os.environ.get("QUORATE_CA", ""),
         certificate or os.environ.get("QUORATE_CERTIFICATE", ""),
@@ -33,6 +35,7 @@ def api_access(
 
 
 def _access(token: str, ca: str | Path, certificate: str | Path) -> Access | None:
+    """Return the validated credentials, or None if there are none. Raises `SettingsError`."""
     if not (token or ca or certificate):
         return None
     from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
@@ -45,7 +48,7 @@ def _access(token: str, ca: str | Path, certificate: str | Path) -> Access | Non
         token=token or None,
     )
     try:
-        access.client()
+        access.client()  # called only to validate the credentials
     except ExecutorError as error:
         raise SettingsError(f"cannot use the API credentials: {error}") from None
     return access

@@ -1,4 +1,9 @@
-"""The client for asyncio. It has the methods of `Client`, which documents them, and runs the same conversation."""
+"""The client for asyncio. It has the same methods as `Client`, which documents them in full.
+
+The client has two parts. The *conversation* holds the protocol logic, and describes each call as *steps*: a generator
+that yields requests and pauses. The *transport* does the I/O. `_run` connects the two. A *key* is a task's integer ID,
+which the client reserves from the cluster before it sends the task.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +100,7 @@ class AsyncClient:
         self._conversation = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
         self._transport = self._new_transport()
         self._conversation.clock = self._transport.clock
-        clients.add(self)
+        clients.add(self)  # so that `move` is called in the child after a fork
         self.schedules = AsyncScheduleCalls(
             self._conversation, self._run, handle=partial(AsyncTaskHandle, self), caller=caller, timeout_s=timeout_s
         )
@@ -163,6 +168,7 @@ class AsyncClient:
     async def _send_batch(
         self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
+        """Send the concurrent single submits that the transport has batched. `on_keys` receives their keys first."""
         return await self._run(self._conversation.submit(tasks, timeout_s, on_keys))
 
     async def submit_many(
@@ -184,6 +190,7 @@ class AsyncClient:
         return answers
 
     async def _submit_all(self, tasks: Sequence[NewTask], timeout_s: float) -> list[Submitted]:
+        """Split the tasks into parts, submit a few parts concurrently, and return the answers in order."""
         deadline = time.monotonic() + timeout_s
         semaphore = asyncio.Semaphore(CONCURRENT_CALLS)
 
@@ -211,7 +218,7 @@ class AsyncClient:
 
     async def statuses(self, keys: Sequence[int]) -> list[TaskStatus]:
         """Return the current status of several tasks, without their results. See `Client.statuses`."""
-        return await self._run(self._conversation.status(keys, False, self._timeout_s))
+        return await self._run(self._conversation.status(keys, with_result=False, timeout_s=self._timeout_s))
 
     async def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until all the given tasks have finished, successfully or not. See `Client.wait`."""
@@ -417,6 +424,7 @@ class AsyncClient:
                 return
 
     async def _run(self, steps: Steps[Value]) -> Value:
+        """Run the steps of one call: perform each request or pause, and pass its response or error back to them."""
         try:
             step = next(steps)
             while True:

@@ -1,4 +1,7 @@
-"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly."""
+"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly.
+
+A *key* is a task's integer ID. An *order key* is unrelated: tasks that share one run in the order of their submits.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from quorate.cluster.rpc import wire
 from quorate.cluster.values.task import NewTask
 
 CONCURRENT_CALLS = 3  # per bulk submit: one being built, one in transit and one being answered
-KEYS_BLOCK = 64  # keys reserved per Raft round trip; leftover keys are never used
+KEYS_BLOCK = 64  # keys that a client reserves per Raft round trip; those left when it exits are never used
 
 
 def key_parts(keys: Sequence[int]) -> list[list[int]]:

@@ -1,4 +1,9 @@
-"""The blocking client. `administration/` has its operator methods, and `async_client.py` its asyncio version."""
+"""The blocking client. `administration/` has its operator methods, and `async_client.py` its asyncio version.
+
+The client has two parts. The *conversation* holds the protocol logic, and describes each call as *steps*: a generator
+that yields requests and pauses. The *transport* does the I/O. `_run` connects the two. A *key* is a task's integer ID,
+which the client reserves from the cluster before it sends the task.
+"""
 
 from __future__ import annotations
 
@@ -93,7 +98,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         self._conversation = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
         self._transport = self._new_transport()
         self._conversation.clock = self._transport.clock
-        clients.add(self)
+        clients.add(self)  # so that `move` is called in the child after a fork
         self.schedules = ScheduleCalls(
             self._conversation, self._run, handle=partial(TaskHandle, self), caller=caller, timeout_s=timeout_s
         )
@@ -240,6 +245,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
     def _send_batch(
         self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
+        """Send the concurrent single submits that the transport has batched. `on_keys` receives their keys first."""
         return self._run(self._conversation.submit(tasks, timeout_s, on_keys))
 
     def submit_many(
@@ -294,6 +300,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         return answers
 
     def _submit_all(self, tasks: Sequence[NewTask], timeout_s: float) -> list[Submitted]:
+        """Split the tasks into parts, submit a few parts concurrently, and return the answers in order."""
         parts = submit_parts(tasks)
         if len(parts) < 2:
             return self._run(self._conversation.submit(tasks, timeout_s))
@@ -341,7 +348,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         Returns:
             One `TaskStatus` per key, in order.
         """
-        return self._run(self._conversation.status(keys, False, self._timeout_s))
+        return self._run(self._conversation.status(keys, with_result=False, timeout_s=self._timeout_s))
 
     def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until all the given tasks have finished, successfully or not.

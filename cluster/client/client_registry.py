@@ -1,9 +1,11 @@
 """The registry of this process's clients, which resets them after a fork.
 
-A client that was created before `os.fork` works in both processes, because the child reserves its own keys and opens
-its own connections. Otherwise, as with `multiprocessing` or `gunicorn --preload`, parent and child would submit
-different tasks under the same keys, and these would count as one task. The child keeps the inherited gRPC channels but
-never uses them, because closing them could abort the parent's calls.
+A client reserves task IDs (*keys*) in blocks. After a fork, as with `multiprocessing` or `gunicorn --preload`, parent
+and child would submit different tasks under the same keys, and these would count as one task. So in the child, each
+client discards its keys and gets a new *transport*, the object that holds its connections.
+
+The child never uses the inherited gRPC channels. It does not close them either, because that could abort the parent's
+calls.
 """
 
 from __future__ import annotations
@@ -16,6 +18,8 @@ from quorate.cluster.client.transport import Transport
 
 
 class Movable(Protocol):
+    """A blocking or asyncio client."""
+
     def move(self, transport: Transport | None = None) -> Transport:
         """Switch to `transport` or a new one, discard the reserved keys, and return the previous transport."""
 

@@ -4,6 +4,10 @@ The blocking and asyncio clients drive the same steps, so retries, failover and 
 tested without a clock. If a node is unavailable, the next one is tried. After each full round, the steps pause with
 exponential backoff, until the caller's deadline. Keys are reserved before a task is sent, so repeating an unanswered
 submit does not create a second task.
+
+A *key* is a task's integer ID. The client reserves keys from the cluster in *blocks*, and *draws* one for each task. An
+*order key* is unrelated: tasks that share one run in submit order, so none may be stored after an earlier one was
+refused.
 """
 
 from __future__ import annotations
@@ -37,12 +41,12 @@ from quorate.executor.errors import ValueLost
 ATTEMPT_S = 5.0  # timeout per node; longer than an election, so that a healthy node is not skipped
 WAIT_SLICE_S = 5.0  # the longest that one Wait call blocks, as in the server
 BUSY_PAUSE_S = 0.2  # pause after a node had too many waiting calls to block
-BLOCK_SHOULD_LAST_S = 1.0  # a client's submits all stall while it reserves keys
+BLOCK_SHOULD_LAST_S = 1.0  # blocks grow until they last this long, because submits stall during a reservation
 STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
-RESULT_PAUSE_S = 0.05  # the mark is replicated faster than the result is read back from Kafka
-RESULT_GRACE_S = 5.0
+RESULT_PAUSE_S = 0.05  # a node learns that a task has finished before it has read the result from Kafka
+RESULT_GRACE_S = 5.0  # the longest wait for the result of a task that has finished
 KEYS_LISTED_MAX = 5
 LAST_ERROR_KEYS_MAX = 100
 LAST_ERROR_MIN_WAIT_S = 0.5  # after a shorter wait, `WaitTimeout` does not name the last error
@@ -76,7 +80,7 @@ class Conversation:
     def __init__(self, addresses: Sequence[str], *, keys_block: int, clock: Callable[[], float]) -> None:
         self.addresses = tuple(addresses)
         self.last_asked = self.addresses[0]
-        self._current = 0
+        self._current = 0  # the index of the address to ask next
         self._has_had_response = False
         self._keys_block = keys_block
         self._reserved_at: float | None = None
@@ -90,19 +94,23 @@ class Conversation:
 
         Tasks without a key get one first, and `on_keys` is then called with all keys. Tasks that are answered with
         "unavailable" are retried until the deadline, and then returned with that code. Those answered with
-        "resource-exhausted" are not retried, and neither are the later tasks with their order key. If `on_keys` is
-        given, the tasks come from separate callers, so the refusal of one does not affect the others.
+        "resource-exhausted" are not retried, and neither are the later tasks with their order key.
+
+        Only the batcher of concurrent single submits passes `on_keys`. Its tasks come from separate callers, so in that
+        case the refusal of one does not affect the others.
         """
         deadline = self.clock() + timeout_s
-        new_keys = iter((yield from self._draw(sum(not task.key for task in tasks), deadline)))
+        keyless_count = sum(not task.key for task in tasks)
+        new_keys = iter((yield from self._draw(keyless_count, deadline)))
         keys = [task.key or next(new_keys) for task in tasks]
         if on_keys is not None:
             on_keys(keys)
         answers: list[Submitted | None] = [None] * len(tasks)
         pause_s = PAUSE_FIRST_S
-        pending = list(range(len(tasks)))
+        pending = list(range(len(tasks)))  # the indexes of the tasks without a final answer
 
         def still_pending(done: set[int]) -> list[int]:
+            """Return `pending` without `done`, and without the tasks that fail because one of `done` was refused."""
             remaining = [index for index in pending if index not in done]
             return remaining if on_keys else _fail_successors(tasks, keys, answers, done, remaining)
 
@@ -130,7 +138,7 @@ class Conversation:
                 answers[index] = wire.submitted_from_message(message)
             repeat = {index for index, task in zip(batch, response.tasks, strict=True) if task.code == "unavailable"}
             pending = still_pending(set(batch) - repeat)
-            if not repeat.isdisjoint(pending):
+            if not repeat.isdisjoint(pending):  # some tasks are to be sent again
                 self._use_next_node()  # before the deadline check, so that the next call does not start at a slow node
                 if self.clock() + pause_s >= deadline:
                     break
@@ -142,6 +150,7 @@ class Conversation:
         ]
 
     def status(self, keys: Sequence[int], with_result: bool, timeout_s: float) -> Steps[list[TaskStatus]]:
+        """Return the status of each task in order, including its encoded result if `with_result` is set."""
         deadline = self.clock() + timeout_s
         statuses: list[TaskStatus] = []
         for part in key_parts(keys):
@@ -161,8 +170,8 @@ class Conversation:
             # The call may outlive the deadline a little: the node's answer is more informative than a timeout.
             sent_at = self.clock()
             response = yield from self.call("Wait", request, deadline + 1.0, attempt_s=WAIT_SLICE_S + 1.0)
-            if len(response.open_keys) == len(part):
-                self._use_next_node()  # a partitioned node does not learn that tasks have finished
+            if len(response.open_keys) == len(part):  # none of them has finished
+                self._use_next_node()  # this node may be cut off from the others, and not see tasks finish
             unfinished = list(response.open_keys) + unfinished[len(part) :]
             if response.open_keys and self.clock() - sent_at < request.timeout_s / 2:  # the node is too busy to block
                 yield Pause(pause_s=min(BUSY_PAUSE_S, max(0.0, deadline - self.clock())))
@@ -178,20 +187,19 @@ class Conversation:
     def last_error(self, unfinished: Iterable[int], waited_s: float) -> Steps[str]:
         """Return a clause for `WaitTimeout` that names the last error of one of these tasks, or "" if none is known.
 
-        Each request is sent only if the cheaper one before it shows that a task may have failed. The search
-        takes no longer than the wait did, so that polling with a short timeout stays fast.
+        It asks for counts, then statuses, then an explanation. Each request is sent only if the cheaper one before it
+        shows that a task may have failed. The search takes no longer than the wait did, so that polling with a short
+        timeout stays fast.
         """
         if waited_s < LAST_ERROR_MIN_WAIT_S:
             return ""
-        deadline, keys = (
-            self.clock() + min(waited_s, LAST_ERROR_SEARCH_S),
-            list(islice(unfinished, LAST_ERROR_KEYS_MAX)),
-        )
+        deadline = self.clock() + min(waited_s, LAST_ERROR_SEARCH_S)
+        keys = list(islice(unfinished, LAST_ERROR_KEYS_MAX))
         with suppress(QuorateError):
             counts = (yield from self.call("Count", pb.CountRequest(runs=encode_runs(keys)), deadline)).counts
             if not (counts.retrying or counts.running):
                 return ""
-            for one in (yield from self.status(keys, False, deadline - self.clock())):
+            for one in (yield from self.status(keys, with_result=False, timeout_s=deadline - self.clock())):
                 if one.state is TaskState.RETRYING or (one.state is TaskState.RUNNING and one.attempt > 1):
                     request = pb.ExplainRequest(key=one.key)
                     error = one.error or (yield from self.call("Explain", request, deadline)).error
@@ -201,7 +209,8 @@ class Conversation:
     def cancel(self, keys: Sequence[int], is_forced: bool, timeout_s: float) -> Steps[list[Cancellation]]:
         """Cancel tasks and return the answers in order. Raises `Unavailable`.
 
-        Tasks that are answered with `UNSURE` are retried until the deadline.
+        `is_forced` kills the workers of tasks that do not stop. The answer `UNSURE` means that an unresponsive node may
+        be running the task, so those tasks are retried until the deadline.
         """
         deadline = self.clock() + timeout_s
         answers: dict[int, Cancellation] = {}
@@ -225,11 +234,12 @@ class Conversation:
         """Wait for a task's encoded result. Raises `TaskDead`, `ResultGone`, `WaitTimeout` or `Unavailable`."""
         deadline = self.clock() + timeout_s
         yield from self.wait([key], timeout_s)
+        # The result may arrive a little later. Wait for it until the deadline, but between 1 s and `RESULT_GRACE_S`.
         grace_end = max(deadline, self.clock() + 1.0)
         grace_end = min(grace_end, self.clock() + RESULT_GRACE_S)
-        gone_count = 0
+        gone_count = 0  # how many answers said that the result has expired
         while True:
-            (status,) = yield from self.status([key], True, max(grace_end - self.clock(), 0.5))
+            (status,) = yield from self.status([key], with_result=True, timeout_s=max(grace_end - self.clock(), 0.5))
             if status.state is TaskState.DEAD:
                 error = status.error or f"task {key} failed permanently and is in the dead-letter queue"
                 raise TaskDead(error, status.error_classes)
@@ -238,10 +248,9 @@ class Conversation:
             if status.state is TaskState.EXPIRED:
                 raise TaskDead(f"task {key} expired before it could start")
             if status.result is not None:
-                if (why := lost_value(status.result)) is not None:
-                    raise ResultGone(f"task {key} succeeded, but its result is not available: {why}") from ValueLost(
-                        why
-                    )
+                if (why := lost_value(status.result)) is not None:  # only a reason was stored in place of the value
+                    message = f"task {key} succeeded, but its result is not available: {why}"
+                    raise ResultGone(message) from ValueLost(why)
                 return status.result
             gone_count += status.is_result_gone
             if gone_count == len(self.addresses):  # ask every node: one that started later may have fewer results
@@ -289,7 +298,8 @@ class Conversation:
         If no node has ever responded and every connection is refused, the call fails after `STARTING_S`, because the
         addresses are wrong or the cluster is not running.
         """
-        pause_s, failures, refusals, started_at = PAUSE_FIRST_S, 0, 0, self.clock()
+        pause_s, started_at = PAUSE_FIRST_S, self.clock()
+        failures = refusals = 0  # `refusals` counts the failures in which nothing listened at the address
         last: Unavailable | None = None
         while True:
             address = self.last_asked = self.addresses[self._current % len(self.addresses)]
@@ -311,7 +321,7 @@ class Conversation:
                 raise Unavailable(
                     f"no node is available: check the addresses, or start the nodes; last error: {last}"
                 ) from None
-            if failures % len(self.addresses) == 0:
+            if failures % len(self.addresses) == 0:  # every node has been tried once more
                 yield Pause(pause_s=max(min(pause_s, deadline - self.clock()), 0.0))
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)
 
@@ -323,7 +333,7 @@ def _fail_successors(
     tasks: Sequence[NewTask], keys: Sequence[int], answers: list[Submitted | None], done: set[int], indexes: list[int]
 ) -> list[int]:
     """Fail the tasks at `indexes` that would overtake a refused task among `done`, and return the other indexes."""
-    refused: dict[str, tuple[int, Submitted]] = {}  # the first by order key
+    refused: dict[str, tuple[int, Submitted]] = {}  # by order key: the index and answer of its first refused task
     for index in sorted(done):
         if tasks[index].order_key and (answer := answers[index]) is not None and answer.error is not None:
             refused.setdefault(tasks[index].order_key, (index, answer))

@@ -1,4 +1,8 @@
-"""Polls the progress and results of many tasks for `TaskGroup`, as steps of `conversation.py`.
+"""Polls the progress and results of many tasks for `TaskGroup`.
+
+The methods return *steps*: generators that yield requests and pauses, which the blocking or asyncio client executes
+(`conversation.py`). A *key* is a task's integer ID. Keys are sent as *runs* of consecutive numbers, and a *part* is the
+runs of one request.
 
 Nodes count with set operations, so a query about 100,000 tasks takes a few milliseconds and a few numbers on the wire.
 While waiting, each query covers only the tasks that are still unfinished.
@@ -21,6 +25,7 @@ from quorate.executor.encoding.payload import lost_value
 POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval
 RESULTS_PER_CALL = 256
+ANSWER_GRACE_S = 1.0  # a request may outlast the wait by this much, so that the last poll can still be answered
 
 Runs = list[int]  # run-length encoded keys; see `rpc/key_runs.py`
 
@@ -39,7 +44,13 @@ FINAL = frozenset({TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskStat
 
 
 class RemainingTasks:
-    """The tasks that `next_ended` has not returned yet, either `open` or `ended`, and when the iteration started."""
+    """The keys that `next_ended` has not returned yet.
+
+    Attributes:
+        open: The keys that are not known to have finished.
+        ended: The keys that have finished, but whose outcomes have not been fetched.
+        started_at: When the iteration started.
+    """
 
     def __init__(self, keys: Sequence[int], started_at: float) -> None:
         self.open, self.started_at = set(keys), started_at
@@ -61,6 +72,7 @@ class GroupFollower:
         return _parts(self._keys)
 
     def count(self, timeout_s: float) -> Steps[TaskCounts]:
+        """Return the number of tasks in each state."""
         counts, _ = yield from self._count_parts(self._all_parts, self.now() + timeout_s)
         return counts
 
@@ -69,7 +81,7 @@ class GroupFollower:
         started_at = self.now()
         ended, unfinished = TaskCounts(), self._all_parts
         while True:
-            counts, unfinished = yield from self._count_parts(unfinished, started_at + timeout_s + 1.0)
+            counts, unfinished = yield from self._count_parts(unfinished, started_at + timeout_s + ANSWER_GRACE_S)
             ended = _sum(ended, _only_ended(counts))
             if not unfinished:
                 return ended
@@ -77,14 +89,15 @@ class GroupFollower:
 
     def next_ended(self, remaining: RemainingTasks, timeout_s: float) -> Steps[list[EndedTask]]:
         """Wait for some `remaining` tasks to finish, remove them and return their outcomes. Raises as `wait` does."""
+        deadline = remaining.started_at + timeout_s + ANSWER_GRACE_S
         while True:
-            if not remaining.ended:
-                _, parts = yield from self._count_parts(_parts(remaining.open), remaining.started_at + timeout_s + 1.0)
+            if not remaining.ended:  # find out which of the open tasks have finished since the last poll
+                _, parts = yield from self._count_parts(_parts(remaining.open), deadline)
                 still_open = set(_keys(parts))
                 remaining.ended, remaining.open = sorted(remaining.open - still_open), still_open
             batch, remaining.ended = remaining.ended[:RESULTS_PER_CALL], remaining.ended[RESULTS_PER_CALL:]
             finished: list[EndedTask] = []
-            for status in (yield from self._statuses(batch, remaining.started_at + timeout_s + 1.0)):
+            for status in (yield from self._statuses(batch, deadline)):
                 is_without_result = status.result is None and not status.is_result_gone
                 if status.state not in FINAL or (status.state is TaskState.DONE and is_without_result):
                     remaining.open.add(status.key)  # this node lags behind, or has no result yet
@@ -131,6 +144,7 @@ class GroupFollower:
         return first + (yield from self._statuses(keys[half:], deadline))
 
     def _outcome(self, status: TaskStatus) -> Steps[EndedTask]:
+        """Turn the status of a finished task into its result or error."""
         key, state = status.key, status.state
         match state:
             case TaskState.DONE if status.is_result_gone:  # another node may still have the result
@@ -156,6 +170,7 @@ class GroupFollower:
 
 
 def _parts(keys: Iterable[int]) -> list[Runs]:
+    """Split keys into run-length encoded parts, one per request."""
     ordered = sorted(set(keys))
     return [encode_runs(ordered[start : start + COUNT_KEYS_MAX]) for start in range(0, len(ordered), COUNT_KEYS_MAX)]
 

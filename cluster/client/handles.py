@@ -1,4 +1,9 @@
-"""Task handles and task groups, which a submit returns. Each has an asyncio version."""
+"""Task handles and task groups, which a submit returns. Each has an asyncio version.
+
+A *handle* refers to one task by its *key*, the task's integer ID, like Celery's `AsyncResult`. A *group* is a sequence
+of handles. Its `GroupFollower` describes the polling as generators of requests, and the client's `run` function
+executes them.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +29,8 @@ class BlockingClient(Protocol):
 
 
 class AwaitableClient(Protocol):
+    """The methods of the asyncio client that handles use."""
+
     async def status(self, key: int) -> TaskStatus: ...
     async def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
     async def result(self, key: int, timeout_s: float = ...) -> Any: ...

@@ -1,6 +1,7 @@
 """Builds a task from its JSON form, which task files and the HTTP API share.
 
-The form is an object with `handler`, `args` and the task options. Its fields derive from `TASK_OPTIONS`.
+A task is an object with `handler`, `args` and the options in `TASK_OPTIONS`, such as
+`{"handler": "send_mail", "args": ["ann@example.com"], "delay_s": "5m"}`.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from quorate.cluster.values.task import TASK_OPTIONS, NewTask
 from quorate.cluster.values.timing import read_moment
 from quorate.executor.encoding.payload import DEPTH_MAX
 
+# The names of the options that take text, and of those that take a duration
 TEXTS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, str))
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))
 FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at")

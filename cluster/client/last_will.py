@@ -1,6 +1,12 @@
-"""The program that reports a dead node, so that its session is closed immediately (see `node/members/last_will.py`).
+"""The program that reports a dead node to the other nodes, so that they take over its tasks immediately.
+
+A node holds its running tasks under a numbered *session*. Normally the other nodes must wait for the session's lease to
+expire. A helper process that outlives the node runs this program to close the session earlier
+(`node/members/last_will.py`):
 
 `python -m quorate.cluster.client.last_will NODE SESSION ADDRESSES [CA CERTIFICATE]`
+
+NODE is the dead node's Raft address, and ADDRESSES are the API addresses to report to.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Builds a `NewTask` from a handler, its arguments and task options."""
+"""Builds a `NewTask` from a handler, its arguments and task options.
+
+A `NewTask` is a task that is ready to be submitted, with its arguments encoded. The *handler* is the function that will
+run it. All builders here end in `call_task`, which validates the options.
+"""
 
 from __future__ import annotations
 
@@ -112,6 +116,7 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
         unsure = tuple(name for name in keywords if meant_option(name))
         return call_task(handler, args, keywords, unsure=unsure, **options)
     _, name, parameters, _ = _declared(handler)
+    # Refuse a keyword that the function does not take and that was evidently meant as a task option.
     for one in keywords:
         if one in OPTIONS - NOT_SUBMIT_KEYWORDS and not takes_by_name(parameters, one):
             raise Refused(
@@ -137,7 +142,8 @@ def call_task(
     """
     module = ""
     if not isinstance(handler, str):
-        _, handler, _, module = _declared(handler)
+        declared = _declared(handler)
+        handler, module = declared.name, declared.module
     if unknown := fields.keys() - OPTIONS:
         raise Refused(_unknown_option_message(min(unknown)))
     for name, value in fields.items():  # checked here, so that one invalid task cannot fail a whole batch
@@ -145,7 +151,7 @@ def call_task(
         if not isinstance(value, (int, float) if is_duration else str):
             raise Refused(f"{name}={value!r}: expected {'seconds as a number' if is_duration else 'text'}")
     if fields.get("unique_for_s") == 0:
-        fields["unique_for_s"] = UNIQUE_LEAST_S
+        fields["unique_for_s"] = UNIQUE_LEAST_S  # on the wire, 0 would mean the default window
     if type(key) is not int or not 0 <= key < 1 << 63:
         raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
     try:
@@ -155,7 +161,7 @@ def call_task(
     at_ms = 0 if at is None else wall_ms(at)
     task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, module=module, **fields)
     if task.guarantee:
-        parse_guarantee(task.guarantee)
+        parse_guarantee(task.guarantee)  # called only to validate it
     return task
 
 
@@ -166,6 +172,7 @@ def _unknown_option_message(name: str) -> str:
 
 
 def _declared(handler: object) -> DeclaredFunction:
+    """Return the declaration of a function that is decorated with `@handler`. Raises `Refused` for any other."""
     found = declared_function(handler)
     if found is None:
         name = getattr(handler, "__qualname__", None) or repr(handler)[:100]

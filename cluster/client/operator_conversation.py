@@ -1,6 +1,9 @@
 """The client's side of the operator calls, such as listing members or changing a limit.
 
-The methods return steps, as described in `conversation.py`. `rpc/operator_calls.py` defines the calls.
+The methods return *steps*: generators that yield requests (`Ask`), receive the responses and return the result. The
+blocking or asyncio client does the I/O. The inherited `call` retries a request on one node after another. `CALLS` has
+each call's message types by name. A *key* is a task's integer ID. `who` is the operator's name, which is recorded with
+a change.
 """
 
 from __future__ import annotations
@@ -91,10 +94,11 @@ class OperatorConversation(Conversation):
         return self.ask("RenameHandler", timeout_s, old=old, new=new, who=who)
 
     def free_unique(self, value: str, who: str, timeout_s: float) -> Steps[int]:
-        """Free a unique value and return the key of the task that had it, or 0."""
+        """Release an idempotency key (a `unique` value), and return the key of the task that had it, or 0."""
         return self.ask("FreeUnique", timeout_s, value=value, who=who)
 
     def dead(self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float) -> Steps[DeadPage]:
+        """Return one page of the dead-letter queue."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
         return self.ask("Dead", timeout_s, with_arguments=with_arguments, **fields)
 
@@ -104,12 +108,13 @@ class OperatorConversation(Conversation):
         return self.ask("SettleDead", timeout_s, verb=verb, who=who, **fields)
 
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:
+        """Return one page of recently finished runs."""
         return self.ask("History", timeout_s, filter=chosen, cursor=cursor, limit=limit)
 
     def explain(self, key: int, utc_offset_s: int, timeout_s: float) -> Steps[ExplainView]:
         """Return a task's explanation, from the node that holds the task if that node responds."""
         view: ExplainView = yield from self.ask("Explain", timeout_s, key=key, utc_offset_s=utc_offset_s)
-        if view.ask:
+        if view.ask:  # the API address of the node that holds the task and knows more
             call = CALLS["Explain"]
             request = request_of(call, {"key": key, "utc_offset_s": utc_offset_s})
             with suppress(Unavailable, Refused):  # its advertised address may be unreachable from here
@@ -127,7 +132,7 @@ class OperatorConversation(Conversation):
     def resolve_doubts(
         self, keys: Sequence[int], decision: str, who: str, timeout_s: float
     ) -> Steps[list[ResolvedView]]:
-        """Apply a decision and return one answer per key. Raises `Refused` or `Unavailable`."""
+        """Record whether the effects of tasks in doubt happened, with one answer per key. Raises as `ask` does."""
         views: list[ResolvedView] = []
         for part in key_parts(keys):
             views += yield from self.ask("ResolveDoubts", timeout_s, keys=part, decision=decision, who=who)
@@ -136,10 +141,12 @@ class OperatorConversation(Conversation):
     def unfinished(
         self, state: str, handler: str, tenant: str, with_arguments: bool, cursor: str, limit: int, timeout_s: float
     ) -> Steps[UnfinishedPage]:
+        """Return one page of the tasks that are waiting, running, delayed or retrying, as `state` selects."""
         fields = {"state": state, "handler": handler, "tenant": tenant, "with_arguments": with_arguments}
         return self.ask("Unfinished", timeout_s, cursor=cursor, limit=max(1, min(limit, TASKS_MAX)), **fields)
 
     def run_now(self, keys: Sequence[int], who: str, timeout_s: float) -> Steps[list[RunNowView]]:
+        """Make delayed tasks and retries due immediately, and return one answer per key."""
         views: list[RunNowView] = []
         for part in key_parts(keys):
             views += yield from self.ask("RunNow", timeout_s, keys=part, who=who)
@@ -147,6 +154,7 @@ class OperatorConversation(Conversation):
 
     def change_schedule(self, verb: str, name: str, who: str, timeout_s: float) -> Steps[int]:
         """Change a schedule. Return the new task's key for "run", otherwise 0. Raises `Refused` or `Unavailable`."""
+        # Reserve the new task's key first, so that a repeated request cannot create a second task.
         [key] = (yield from self.draw(1, timeout_s)) if verb == "run" else [0]
         yield from self.ask("ChangeSchedule", timeout_s, verb=verb, name=name, who=who, key=key)
         return key

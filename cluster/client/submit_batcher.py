@@ -4,9 +4,9 @@ A request costs both ends about a millisecond of thread wakeups, but each task i
 batching, a thousand submits per second would saturate a node. No request waits for more callers, so a lone submit is
 sent immediately.
 
-There is no background thread. One of the callers, the *sender*, sends the batch for all of them. The newest waiting
-caller sends the next batch, because it has the most time left. Each caller returns at its own deadline, with its
-task's key if the task may have been stored.
+The blocking batcher has no background thread. One of the callers, the *sender*, sends the batch for all of them. The
+newest waiting caller sends the next batch, because it has the most time left. Each caller returns at its own deadline.
+If its task may have been stored, the answer has the task's *key* (its ID), with which a retry creates no duplicate.
 """
 
 from __future__ import annotations
@@ -34,12 +34,16 @@ class SendBatch(Protocol):
 
 
 class AsyncSendBatch(Protocol):
+    """The asyncio version of `SendBatch`."""
+
     async def __call__(
         self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
     ) -> list[Submitted]: ...
 
 
 class _Caller:
+    """A thread's call of `submit`. `key` is 0 until its task has a key."""
+
     __slots__ = ("answer", "deadline", "is_sender", "key", "task", "wakeup")
 
     def __init__(self, task: NewTask, timeout_s: float) -> None:
@@ -61,16 +65,18 @@ class SubmitBatcher:
         self._is_sending = False
 
     def submit(self, task: NewTask) -> Submitted:
+        """Submit a task in the next batch, and block until it has an answer or the timeout passes."""
         this_caller = _Caller(task, self._timeout_s)
         try:
             with self._lock:
                 self._waiting.append(this_caller)
                 this_caller.is_sender = not self._is_sending
                 self._is_sending = True
+            # Unless this caller is the sender, sleep until it has an answer or becomes the sender. Give up on timeout.
             if not this_caller.is_sender and not this_caller.wakeup.acquire(timeout=self._timeout_s):
                 self._leave(this_caller)
                 return this_caller.answer or _timed_out(this_caller.key)
-            if this_caller.answer is None:
+            if this_caller.answer is None:  # this caller is the sender
                 self._send_waiting(this_caller)
         except BaseException:  # such as from a signal handler; other callers must not wait for this one
             self._leave(this_caller)
@@ -99,6 +105,7 @@ class SubmitBatcher:
         return sender
 
     def _send_waiting(self, this_caller: _Caller) -> None:
+        """Send one batch as the sender, then wake its callers and the next sender."""
         with self._lock:  # batch from the end: `this_caller` was the newest caller when it became the sender
             batch, self._waiting = self._waiting[-BATCH_TASKS_MAX:], self._waiting[:-BATCH_TASKS_MAX]
         answers: Sequence[Submitted] = ()
@@ -108,6 +115,7 @@ class SubmitBatcher:
         except QuorateError as error:
             answers = [answer_of_error(error)] * len(batch)
         finally:
+            # `answers` is empty if any other exception, such as `KeyboardInterrupt`, ended the request.
             for caller, answer in zip(batch, answers or map(_interrupted, batch), strict=True):
                 caller.answer = answer
             with self._lock:
@@ -120,6 +128,8 @@ class SubmitBatcher:
 
 
 class _AsyncCaller:
+    """A coroutine's call of `submit`. `key` is 0 until its task has a key."""
+
     __slots__ = ("answer", "key", "task")
 
     def __init__(self, task: NewTask) -> None:
@@ -155,6 +165,7 @@ class AsyncSubmitBatcher:
             await asyncio.gather(self._sender, return_exceptions=True)
 
     async def _send_waiting(self) -> None:
+        """Send batches, oldest callers first, until none is waiting. If cancelled, cancel the unanswered callers."""
         batch: list[_AsyncCaller] = []
         try:
             while self._waiting:

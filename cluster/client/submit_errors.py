@@ -1,4 +1,8 @@
-"""Turns the answers of failed submits into exceptions."""
+"""Turns the answers of failed submits into exceptions.
+
+A node answers each submitted task with a `Submitted`. If the task may have been stored despite an error, the answer has
+its *key* (its ID). Submitting again with that key cannot create a duplicate.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
             f"{len(failed)} of {len(answers)} tasks failed ({stored} were stored); the first is at index {index}: "
             f"{message}"
         )
-    error = error_of(replace(first, error=message), "client.options(key=...) with key " if len(answers) == 1 else "")
+    retry_hint = "client.options(key=...) with key " if len(answers) == 1 else ""
+    error = error_of(replace(first, error=message), retry_hint)
     error.answers = tuple(answers)
     raise error
 

@@ -29,7 +29,7 @@ def traced_submit(tasks: Sequence[NewTask], target: Callable[[], traces.Attribut
     """Open one span for all tasks of a submit, if the caller is in a recorded trace.
 
     `target` describes where the tasks were sent. It is called last, because a client may fail over to another node. A
-    task that already has a trace context, such as a row of the outbox, keeps it.
+    task that already has a trace context, such as one relayed from an outbox table, keeps it.
     """
     if not (traces.is_recorded() and tasks):
         yield TracedSubmit(tasks, lambda answers: None)
@@ -41,7 +41,8 @@ def traced_submit(tasks: Sequence[NewTask], target: Callable[[], traces.Attribut
         def answered(answers: Sequence[Submitted]) -> None:
             if len(answers) == 1:
                 span.set_attribute("messaging.message.id", str(answers[0].key))
-            for refused in [one for one in answers if one.error is not None][:1]:
+            refused = next((answer for answer in answers if answer.error is not None), None)
+            if refused is not None:
                 traces.fail(span, refused.code, refused.error or "")
 
         traceparent = traces.traceparent_here()

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 class Transport:
     """One client's I/O functions. For an `AsyncClient`, all except `clock` are awaited.
 
-    `call(address, method, request, timeout_s)` raises as `Channels.call` does. `submit` sends a single task, possibly
-    batched with those of other callers.
+    `call(address, method, request, timeout_s)` sends one request to one node, and returns the response or raises a
+    `QuorateError`. `submit` sends a single task, possibly batched with those of other callers.
     """
 
     call: Callable[[str, str, Any, float], Any]
@@ -38,8 +38,9 @@ class Transport:
 class Transports(Protocol):
     """A factory of transports, one per client.
 
-    A transport sends batches through `send`, allows a single submit `timeout_s`, and authenticates with `access`.
-    `address` is the default API address of clients, or "" if there is none.
+    `blocking` creates a transport for a `Client`, and `awaited` for an `AsyncClient`. `send` is the client's function
+    that submits a batch of tasks, `timeout_s` the timeout of a single submit, and `access` the credentials. `address`
+    is the default API address of clients, or "" if there is none.
     """
 
     address: str
@@ -49,6 +50,8 @@ class Transports(Protocol):
 
 
 class _Grpc:
+    """The factory of real transports, which use gRPC and the system clock."""
+
     address = ""
 
     def blocking(self, send: SendBatch, timeout_s: float, access: Access | None) -> Transport:
@@ -63,6 +66,7 @@ class _Grpc:
 
     def awaited(self, send: AsyncSendBatch, timeout_s: float, access: Access | None) -> Transport:
         channels = AsyncChannels(access)
+        # One client may be used from several event loops, and a batcher works in only one.
         batchers: WeakKeyDictionary[asyncio.AbstractEventLoop, AsyncSubmitBatcher] = WeakKeyDictionary()
 
         async def submit(task: NewTask) -> Submitted:

@@ -1,4 +1,9 @@
-"""`QuorateBackend`: the class that Django's `TASKS` setting names."""
+"""`QuorateBackend`: the class that Django's `TASKS` setting names.
+
+Each Django task is declared as a Quorate *handler*, a named function that workers run. A *key* is a task's integer ID
+in the cluster; a result ID contains the key and is signed with Django's `SECRET_KEY`. The *outbox* is a table in which
+tasks are committed together with the application's data, and from which a separate process submits them.
+"""
 
 from __future__ import annotations
 
@@ -93,15 +98,16 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
             QuorateError: The submit failed; see `Client.submit`.
         """
         self.validate_task(task)
-        now_ms, secret = time.time_ns() // 1_000_000, results.secrets()[0]
-        result = results.new_result(task, "", now_ms, args, kwargs)
+        now_ms = time.time_ns() // 1_000_000
+        secret, *_former_secrets = results.secrets()
+        result = results.new_result(task, "", now_ms, args, kwargs)  # its ID is set below, once the key is known
         new_task = _new_task(task, result.args, result.kwargs, now_ms)
         mode, database, client = self._options["ENQUEUE"], self._options["DATABASE"], self.client
         if mode == OUTBOX:
             with transaction.atomic(using=database):
-                key = _outbox(client).submit_call(connections[database], new_task) or 0
+                key = _outbox(client).submit_call(connections[database], new_task) or 0  # 0 if no node issued one
         elif mode == ON_COMMIT:
-            [key] = client.reserve(1)
+            [key] = client.reserve(1)  # the ID is needed now, but the submit happens after the commit
         else:
             key = client.submit_call(new_task).key
         results.update(result, id=ResultId(task.module_path, key, now_ms).signed(secret))
@@ -141,7 +147,7 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
                 "the task was written to the outbox while the cluster was unavailable, so its ID contains no key"
             )
         task = declared[parsed_id.name]
-        if task.backend != self.alias:  # `refresh` asks the task's backend
+        if task.backend != self.alias:  # `TaskResult.refresh` asks the task's backend, which must be this one
             is_queue_valid = not self.queues or task.queue_name in self.queues
             task = task.using(backend=self.alias, queue_name=None if is_queue_valid else min(self.queues))
         return results.fetch(self.client, task, result_id, parsed_id)
@@ -159,6 +165,7 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
 
 
 def _new_task(task: Any, args: Sequence[Any], kwargs: dict[str, Any], now_ms: int) -> NewTask:
+    """Build the Quorate task. Django's queue name becomes its `kind`, and the original options its `metadata`."""
     at = task.run_after
     if at is not None and timezone.is_naive(at):  # allowed without USE_TZ
         at = timezone.make_aware(at, timezone.get_default_timezone())
@@ -180,8 +187,8 @@ def _new_task(task: Any, args: Sequence[Any], kwargs: dict[str, Any], now_ms: in
     return replace(new_task, metadata=call.encode())
 
 
-# Django creates a backend for each thread and async context, so these are kept outside of it. They are imported on
-# first use, because most workers submit nothing and gRPC costs each one 20 MB.
+# Django creates a backend for each thread and async context, so the client and the outbox are cached here. They
+# are imported on first use, because most workers submit nothing and gRPC costs each one 20 MB.
 @cache
 def _client(addresses: str) -> Client:
     from quorate.cluster.client.client import Client

@@ -1,6 +1,7 @@
 """Declares each Django task as a handler, named by its module path, and finds the tasks of a project.
 
-A record selects a task only through the handler's name. No name from a record or a result ID is ever imported.
+A *handler* is a function that Quorate's workers run by name. A Kafka record can select only a handler that is already
+declared. No name from a record or a result ID is ever imported, so neither can make a process load other code.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from quorate.executor.retries import DEATHS
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# As with Django's own backends, an exception fails the task. A crash of its worker does not.
+# As with Django's own backends, an exception fails the task. If its worker crashes, it gets `DEATHS` attempts.
 RETRY = Retry(max_attempts=1, on={TaskDied: Retry(max_attempts=DEATHS)})
 OPTIONS = frozenset(inspect.signature(handler).parameters) - {"function", "name", "batch"}
 _ATTRIBUTE = "quorate_handler_options"
@@ -83,7 +84,9 @@ def declare(task: Any, defaults: Mapping[str, Any]) -> None:
 
     function: Callable[..., Any] = async_entry if inspect.iscoroutinefunction(task.func) else entry
     function.__module__, function.__qualname__ = "quorate.django_tasks", name
-    handler(name=name, **{"retry": RETRY, **defaults, **getattr(task.func, _ATTRIBUTE, {})})(function)
+    # `@handler_options` overrides the backend's defaults.
+    options: dict[str, Any] = {"retry": RETRY, **defaults, **getattr(task.func, _ATTRIBUTE, {})}
+    handler(name=name, **options)(function)
     declared[name] = task
 
 

@@ -1,4 +1,4 @@
-"""The details that the backend stores with a task and with its result.
+"""The details that the backend for `django.tasks` stores with a task and with its result.
 
 Other programs can write these records too, so a field that is missing or has the wrong type gets its default.
 """
@@ -16,7 +16,10 @@ ARGUMENT_BYTES_MAX = 16_000  # larger arguments are not stored again with the re
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Call:
-    """The `metadata` of a task. A task that was not enqueued through Django, such as a scheduled one, has none."""
+    """The options with which Django enqueued a task, stored as the task's `metadata`.
+
+    A task that was not enqueued through Django, such as a scheduled one, has none.
+    """
 
     backend: str = ""
     queue_name: str = ""
@@ -70,6 +73,7 @@ def from_dict(record_type: type[Record], value: object) -> Record:
 
 
 def _is_valid(name: str, value: Any, default: Any) -> bool:
-    if default is None:
+    """Return whether `value` has the type of the field's default, and is in range if the field is a time."""
+    if default is None:  # `return_value` may have any type
         return True
     return type(value) is type(default) and (not name.endswith("_ms") or 0 <= value <= TIME_MAX_MS)

@@ -1,4 +1,9 @@
-"""Builds Django's `TaskResult` from a task's state in the cluster."""
+"""Builds Django's `TaskResult` from a task's state in the cluster.
+
+A task's *key* is its integer ID in the cluster, and is part of the signed result ID. A `Run` has the details of a
+task's last attempt. A *dead* task has failed permanently. A task *in doubt* may or may not have had its effect, and is
+reported as running until an operator decides.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +29,12 @@ if TYPE_CHECKING:
     from quorate.cluster.client.client import Client
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_OWN_ERRORS = ("cluster.values.errors.", "consensus.errors.", "executor.errors.")  # stored without "quorate."
+# The modules of Quorate's own exceptions, whose names are stored without the "quorate." prefix
+_OWN_ERRORS = ("cluster.values.errors.", "consensus.errors.", "executor.errors.")
 
 
 def secrets() -> list[bytes]:
-    """Return the key that signs result IDs, followed by the former keys."""
+    """Return the secret that signs result IDs, followed by the former secrets, which are still accepted."""
     return [force_bytes(one) for one in (settings.SECRET_KEY, *settings.SECRET_KEY_FALLBACKS)]
 
 
@@ -80,17 +86,17 @@ def note_end(result: Any, run: Run) -> None:
 
 def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any:
     """Return the current `TaskResult`. Raises `TaskResultDoesNotExist`, or the client's errors."""
-    result = new_result(task, result_id, parsed_id.enqueued_ms, [], {})
+    result = new_result(task, result_id, parsed_id.enqueued_ms, args=[], kwargs={})
     status = client.status(parsed_id.key)
     match status.state:
         case TaskState.UNKNOWN if status.error:
             raise api.TaskResultDoesNotExist(f"task {parsed_id.key}: {status.error}")
         case TaskState.UNKNOWN:
-            pass  # the signature proves that the key was issued, so this node's replica is only lagging
+            pass  # the signature proves that the key was issued, so the node that answered is only lagging
         case TaskState.DELAYED | TaskState.WAITING | TaskState.RETRYING:
             update(result, worker_ids=[""] * min(status.attempt, ATTEMPTS_MAX))
         case TaskState.RUNNING | TaskState.IN_DOUBT:
-            note_start(result, status.attempt, status.node or "", 0)
+            note_start(result, status.attempt, status.node or "", started_ms=0)
         case TaskState.CANCELLED:
             note_end(result, Run(error_class="quorate.WasCancelled", traceback="the task was cancelled or purged"))
         case TaskState.EXPIRED:
@@ -104,7 +110,10 @@ def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any
 
 
 def _returned(client: Client, key: int) -> Run:
-    """Return the stored run. It has only defaults if a check, and not the function, completed the task."""
+    """Return the run that a successful task stored as its result.
+
+    It has only defaults if an exactly-once task was interrupted, and then completed because its effect was found.
+    """
     try:
         return from_dict(Run, client.result(key))
     except ResultGone as gone:

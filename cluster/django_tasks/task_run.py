@@ -36,21 +36,27 @@ class TaskContext(api.TaskContext):  # type: ignore[misc]
 class TaskRun:
     """One attempt of `task`. `args` and `kwargs` are the stored arguments.
 
-    Once the function has returned, it has had its effect and must not be retried. A return value that Django rejects is
-    therefore stored as a failure inside a successful result, and a receiver of `task_finished` cannot fail the attempt.
+    It keeps two records up to date: `_result`, the `TaskResult` that Django's signals receive, and `_run`, the `Run`
+    that the cluster stores as the task's result.
+
+    Once the function has returned, it has had its effect and must not be retried. If Django rejects the return value,
+    the attempt therefore still succeeds for the cluster, and the stored `Run` has the error. For the same reason, a
+    receiver of `task_finished` cannot fail the attempt.
     """
 
     def __init__(self, task: Any, context: Context, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
-        call = Call.decode(context.metadata)
+        call = Call.decode(context.metadata)  # the options it was enqueued with; None unless Django enqueued it
         task = task if call is None else _as_enqueued(task, call)
         result_id = ResultId(task.module_path, context.key, 0 if call is None else call.enqueued_ms)
-        self._result = result = new_result(task, result_id.signed(secrets()[0]), result_id.enqueued_ms, args, kwargs)
+        secret, *_former_secrets = secrets()
+        self._result = result = new_result(task, result_id.signed(secret), result_id.enqueued_ms, args, kwargs)
         self._function, self._kwargs, self._has_returned = task.func, kwargs, False
         self._args = [TaskContext(task_result=result, quorate=context), *args] if task.takes_context else args
         self._signal = {"sender": type(task.get_backend()), "task_result": result}
         self._run = Run(attempts=context.attempt, worker=f"{socket.gethostname()}-{os.getpid()}", started_ms=_now_ms())
         if len(encode_arguments(args, kwargs)) <= ARGUMENT_BYTES_MAX:
-            self._run = replace(self._run, args=result.args, kwargs=result.kwargs)  # copies of the function's own
+            # `result` has its own copies of the arguments, which the function cannot modify.
+            self._run = replace(self._run, args=result.args, kwargs=result.kwargs)
         note_start(result, self._run.attempts, self._run.worker, self._run.started_ms)
 
     def run(self) -> dict[str, Any]:
@@ -58,7 +64,7 @@ class TaskRun:
         api.signals.task_started.send(**self._signal)
         try:
             self._returned(self._function(*self._args, **self._kwargs))
-        except RetryLater:
+        except RetryLater:  # the task asks to run again later, so it has neither failed nor finished
             raise
         except Exception as error:
             self._failed(error)
@@ -90,7 +96,7 @@ class TaskRun:
         """Record the value, or raise an exception if it is not JSON or is too large."""
         self._has_returned = True
         run = replace(self._run, return_value=api.normalize_json(value), finished_ms=_now_ms())
-        encode_value(as_dict(run))
+        encode_value(as_dict(run))  # called only to raise if the run cannot be stored
         self._run = run
         note_end(self._result, run)
 
@@ -102,7 +108,7 @@ class TaskRun:
 
 
 def _as_enqueued(task: Any, call: Call) -> Any:
-    """Apply the caller's `using`. The task also runs if its queue or backend has been removed from the settings."""
+    """Return `task` with the options it was enqueued with, or unchanged if its queue or backend no longer exists."""
     with suppress(api.InvalidTask, ImproperlyConfigured):
         return task.using(
             priority=call.priority,

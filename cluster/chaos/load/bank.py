@@ -1,8 +1,12 @@
 """Stores the accounts and transfers of a chaos run, in an SQLite file or on the user's PostgreSQL server.
 
-On a server, the tables are in a temporary schema that is dropped after the run. An *address* is the argument of
-`connect`; workers read it from their environment. Numbers are formatted into the SQL because the two drivers use
-different parameter placeholders.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Its exactly-once tasks transfer money
+between these accounts, so a lost or repeated task shows in the tables. A transfer's `number` is the sequence number of
+its submit, and `key` is its task's ID.
+
+On a server, the tables are in a temporary schema that is dropped after the run. An *address* is an SQLite URI or a
+PostgreSQL connection string; workers read it from their environment. Numbers are formatted into the SQL because the two
+drivers use different parameter placeholders.
 """
 
 from __future__ import annotations
@@ -39,7 +43,7 @@ def connect(address: str) -> Any:
 def sqlite_address(path: Path) -> str:
     """Return the address of an existing file.
 
-    Without `mode=rw`, a missing file would become an empty database in which a check finds no effect.
+    Without `mode=rw`, a missing file would become an empty database, and completed transfers would seem to be missing.
     """
     return f"{path.as_uri()}?mode=rw"
 
@@ -48,7 +52,7 @@ def sqlite_address(path: Path) -> str:
 def open_bank(path: Path, database: str) -> Generator[str, None, None]:
     """Create the accounts and yield their address. Raises `SettingsError`.
 
-    They are stored on the server with the URL `database`, or in the file `path` if that is empty.
+    `database` is the URL of a PostgreSQL server. If it is empty, the accounts are stored in the SQLite file `path`.
     """
     if not database:
         create_sqlite_bank(path)
@@ -140,6 +144,7 @@ def read_bank(address: str) -> tuple[dict[int, int], list[Transfer]]:
 
 def without_password(url: str) -> str:
     """Return the URL without its password."""
+    # The first alternative matches `//user:password@`, and the second a query parameter such as `?password=...`.
     return re.sub(r"(//[^:/@]*):[^/]*@|[?&]\w*password=[^&#]*", lambda match: f"{match[1]}@" if match[1] else "", url)
 
 

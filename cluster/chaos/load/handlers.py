@@ -1,7 +1,12 @@
 """Defines the handlers of the chaos workload, which record their effects outside the cluster.
 
-Tasks sleep before and after their effect, so that faults occur on both sides of it. All except the at-most-once tasks
-have a very high retry limit, so a dead task means that the cluster gave up on it.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. A task's *effect* is a line in a file
+or a bank transfer. Most tasks sleep before and after their effect, so that faults occur on both sides of it. Except for
+at-most-once tasks, the retry limit is very high, so a permanent failure means that the cluster gave up on a task.
+
+An exactly-once handler has a *check*: a function that gets the same arguments and reports whether the effect has
+already happened. The cluster calls it before it repeats an interrupted run. `lane` is the handler's cost class, which
+selects its workers. `context.key` is the task's ID.
 
 Common arguments: `effects` is the path of the file that gets one line per effect, `work` the value of the `TaskType`,
 `number` the submit's sequence number, and `work_s` how long the task sleeps.
@@ -24,7 +29,8 @@ from quorate.executor import Context, Retry, checks, handler
 MANY_RETRIES = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
 # The run kills nodes and workers, so a death is never the task's fault.
 RETRY = replace(MANY_RETRIES, on={"TaskDied": MANY_RETRIES})
-SETTLE_S = 0.1  # settling time of the checks: a process that has exited writes nothing more
+# How long a check allows for late writes of an interrupted run. It is short: a process that has exited writes no more.
+SETTLE_S = 0.1
 
 
 @handler(lane="cpu-short", guarantee="at-least-once", retry=RETRY)
@@ -39,6 +45,7 @@ def chaos_at_most_once(effects: str, work: str, number: int, work_s: float, cont
 
 @handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
 def chaos_limited(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
+    """Sleep, then record an effect with its start time, which shows how many of these tasks ran concurrently."""
     began_s = now_s()
     time.sleep(work_s)
     _write_effect(effects, work, number, context, f" {began_s:.6f}")
@@ -46,6 +53,7 @@ def chaos_limited(effects: str, work: str, number: int, work_s: float, context: 
 
 @handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
 def chaos_step(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
+    """Run one of the tasks that share an order key, and so must run one at a time in submit order."""
     chaos_limited(effects, TaskType.ORDER_KEY.value, number, work_s, context)
     if is_failing and context.attempt == 1:
         raise ConnectionError("the first attempt fails on purpose")
@@ -53,16 +61,18 @@ def chaos_step(effects: str, number: int, work_s: float, is_failing: bool, conte
 
 @handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
 def chaos_long_step(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
-    """Like `chaos_step`, in another lane, so that an order spans handlers and worker pools."""
+    """Like `chaos_step`, in another lane, so that tasks with one order key span handlers and worker pools."""
     chaos_step(effects, number, work_s, is_failing, context)
 
 
 def has_tick(effects: str, fire_time: datetime, context: Context) -> bool:
+    """Return whether `chaos_tick` has recorded this firing. This is its check."""
     return has_line(effects, TaskType.SCHEDULED.value, _number_of(fire_time), 0.0, context)
 
 
 @handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_tick, settle_s=SETTLE_S), retry=RETRY)
 def chaos_tick(effects: str, fire_time: datetime, context: Context) -> None:
+    """Record one firing of the run's schedule, numbered by its fire time in milliseconds."""
     _write_effect(effects, TaskType.SCHEDULED.value, _number_of(fire_time), context)
 
 
@@ -95,20 +105,25 @@ def _write_effect(effects: str, work: str, number: int, context: Context, suffix
 
 
 def has_line(effects: str, work: str, number: int, work_s: float, context: Context) -> bool:
+    """Return whether this task's line is in the effects file. This is the check of several handlers."""
     file = Path(effects)
     return file.exists() and f" {context.key} {number} {work}\n" in file.read_text()
 
 
 @handler(lane="io-long", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
 async def chaos_slow(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    """Sleep, then record an effect. The check does not fence, so two concurrent attempts would record two."""
+    """Sleep, then record an effect. Nothing rejects an older attempt's write, so concurrent attempts record two."""
     await asyncio.sleep(work_s)
     _write_effect(effects, work, number, context)
 
 
 @handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
 def chaos_backlogged(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    """Record an effect. Running both a record and its copy would record two."""
+    """Record an effect after waiting for a long time behind a rate limit.
+
+    The cluster copies long-waiting tasks to the end of their Kafka partition. Running both the original and the copy
+    would record two effects.
+    """
     _write_effect(effects, work, number, context)
 
 
@@ -116,6 +131,7 @@ def has_special_line(effects: str, work: str, number: int, work_s: float, paddin
     return has_line(effects, work, number, work_s, context)
 
 
+# Only one node has this handler, so the other nodes must pass (*lend*) its tasks to that node.
 if os.environ.get(SPECIAL_VARIABLE):
     special_check = checks.callback(has_special_line, settle_s=SETTLE_S)
 
@@ -125,6 +141,7 @@ if os.environ.get(SPECIAL_VARIABLE):
         _append(effects, work, number, work_s, context)
 
 
+# This check looks for a row that `transferred.transaction` writes in the same transaction as the transfer.
 transferred = checks.sql(lambda: connect(os.environ[BANK_VARIABLE]))
 
 

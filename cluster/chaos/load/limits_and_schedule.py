@@ -1,4 +1,9 @@
-"""The schedule and the cluster-wide limits of a chaos run."""
+"""Sets up and ends the periodic schedule and the cluster-wide limits of a chaos run.
+
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. The *backlog* is a large number of
+tasks that a rate limit holds back until the faults are over. `effects` is the file to which each task appends a line,
+and a `deadline` is a time on the monotonic clock.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +22,14 @@ POLL_S = 0.5
 
 
 def add_limits_and_schedule(client: Client, effects: Path) -> None:
+    """Set a concurrency limit and the backlog's rate limit, and add a schedule that fires every second."""
     client.set_limit("total:chaos_limited", LIMIT)
     client.set_limit(BACKLOG_LIMIT, BACKLOG_PER_MINUTE)
     client.schedules.add(SCHEDULE, "chaos_tick", [str(effects)], every_s=1, time_argument="fire_time", misfire="all")
 
 
 def release_backlog(client: Client, deadline: float) -> None:
-    """Clear the rate limit. If that fails until the deadline, the checkers report the backlog as unfinished."""
+    """Clear the backlog's rate limit, retrying until the deadline. On failure, the run reports unfinished tasks."""
     while time.monotonic() < deadline:
         with suppress(QuorateError):
             client.clear_limit(BACKLOG_LIMIT)
@@ -43,6 +49,7 @@ def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
             [view] = client.schedules.list(SCHEDULE)
             fired = view.fired
             ran = {effect.number for effect in read_effects(effects) if effect.work is TaskType.SCHEDULED}
+            # `waiting` counts the firings that have not been stored as tasks yet.
             if view.waiting == 0 and len(ran) >= fired:
                 break
         time.sleep(POLL_S)

@@ -1,6 +1,8 @@
 """The outbox workload of a chaos run: shop orders that each submit a task in their database transaction.
 
-Some transactions are rolled back. The relay is a separate process, so that it can be killed.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. The *outbox* is a table in which tasks
+are committed together with the application's data, and the *relay* submits its rows to the cluster. Some transactions
+are rolled back, and their tasks must never run. The relay is a separate process, so that it can be killed.
 """
 
 from __future__ import annotations
@@ -29,11 +31,16 @@ RELAYED_TRIGGER = f"""
 CREATE TRIGGER relayed AFTER DELETE ON {TABLE} BEGIN
     UPDATE orders SET relayed_s = (julianday('now') - julianday('1970-01-01')) * 86400 WHERE task = OLD.id;
 END"""
+# Takes the order's number and the time, and links the order to the outbox row that was just inserted.
 INSERT_ORDER = f"INSERT INTO orders SELECT id, ?, ?, NULL FROM {TABLE} WHERE rowid = last_insert_rowid()"
 
 
 class Orders:
-    """Writes orders and runs the relay. `folder` holds the database and the relay's log; tasks write to `effects`."""
+    """Writes orders and runs the relay. `folder` holds the database and the relay's log; tasks write to `effects`.
+
+    Attributes:
+        committed, rolled_back: The order numbers, by the outcome of their transaction.
+    """
 
     def __init__(self, addresses: str, folder: Path, effects: Path) -> None:
         self.committed: set[int] = set()
@@ -49,6 +56,7 @@ class Orders:
         self._thread = threading.Thread(target=self._run, name="chaos-orders", daemon=True)
 
     def start(self) -> None:
+        """Create the tables, and start the relay and the thread that writes orders."""
         with closing(sqlite3.connect(self._file)) as connection:
             connection.execute(
                 "CREATE TABLE orders (task TEXT PRIMARY KEY, number BIGINT, written_s REAL, relayed_s REAL)"
@@ -86,6 +94,7 @@ class Orders:
             return {number: (written_s, relayed_s) for number, written_s, relayed_s in rows}
 
     def close(self) -> None:
+        """Stop writing orders and kill the relay. Unlike `end`, this does not wait for tasks."""
         self._stopping.set()
         self._thread.join(JOIN_TIMEOUT_S)
         self.kill_relay()
@@ -97,9 +106,10 @@ class Orders:
             while not self._stopping.wait(ORDER_INTERVAL_S):
                 number += 1
                 connection.execute("BEGIN IMMEDIATE")
-                self._outbox.submit(connection, "chaos_append", str(self._effects), TaskType.OUTBOX.value, number, 0.0)
+                work, work_s = TaskType.OUTBOX.value, 0.0
+                self._outbox.submit(connection, "chaos_append", str(self._effects), work, number, work_s)
                 connection.execute(INSERT_ORDER, (number, time.time()))
-                if number % ROLLBACK_EVERY:
+                if number % ROLLBACK_EVERY != 0:
                     connection.commit()
                     self.committed.add(number)
                 else:

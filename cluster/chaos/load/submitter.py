@@ -1,6 +1,8 @@
 """Submits the chaos workload at a low, steady rate, and records each acknowledgment before continuing.
 
-An unanswered submit is repeated with the same key until it is answered, as an application should do.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. An unanswered submit is repeated with
+the same *key* (task ID) until it is answered, as an application should do. `number` is a submit's sequence number, and
+`work` its `TaskType`.
 """
 
 from __future__ import annotations
@@ -35,26 +37,30 @@ class Submitter:
 
     def __init__(self, addresses: str, draw: Callable[[int], tuple[TaskType, NewTask]], file: Path) -> None:
         self.accepted: list[AcceptedSubmit] = []
-        self.cancelled: set[int] = set()
+        self.cancelled: set[int] = set()  # the keys of the tasks that were cancelled before they started
         self.refused: str = ""  # the error, if a permanent refusal stopped the thread
         self.is_user_task_refused = False  # whether the refused task was for the user's handler, which may be at fault
         self._client, self._draw, self._file = Client(addresses, timeout_s=ATTEMPT_TIMEOUT_S), draw, file
+        # `_stopping` prevents further submits, and `_giving_up` also ends the retries of the current one.
         self._stopping, self._giving_up = threading.Event(), threading.Event()
         self._cancels = ThreadPoolExecutor(CANCEL_THREADS, "chaos-cancels")  # cancellations are slower than submits
         self._thread = threading.Thread(target=self._run, name="chaos-submits", daemon=True)
 
     def submit_backlog(self, tasks: Mapping[int, NewTask]) -> None:
-        """Submit these tasks, given by number, in one call before `start`. Raises `QuorateError`."""
+        """Submit the rate-limited tasks that wait during the faults, given by number. Raises `QuorateError`.
+
+        Call it before `start`.
+        """
         asked_s = time.time()
         responses = self._client.submit_tasks(list(tasks.values()), timeout_s=BACKLOG_TIMEOUT_S)
         work, now_s = TaskType.BACKLOGGED, time.time()
         with self._file.open("a", encoding="utf-8") as file:
             for number, response in zip(tasks, responses, strict=True):
                 if response.error is None:
-                    self._record(
-                        AcceptedSubmit(number=number, work=work, key=response.key, asked_s=asked_s, accepted_s=now_s),
-                        file,
+                    accepted = AcceptedSubmit(
+                        number=number, work=work, key=response.key, asked_s=asked_s, accepted_s=now_s
                     )
+                    self._record(accepted, file)
                 elif (work, response.code) not in SKIPPED:
                     raise Unavailable(f"the backlog could not be submitted: {response.error}")
 
@@ -130,6 +136,7 @@ class Submitter:
                 self.cancelled.add(key)
 
     def _submit_once(self, task: NewTask) -> Submitted:
+        """Submit a task, and return a temporary error as a response instead of raising it."""
         try:
             (response,) = self._client.submit_tasks([task])
             return response

@@ -1,6 +1,9 @@
 """Generates the tasks of a chaos run from its seed, and reads their effects.
 
-The handlers are in `handlers.py`. An effect is a line in a file, or a transfer between accounts (`bank.py`).
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. The handlers are in `handlers.py`. A
+task's *effect* is a line in the file `effects`, or a transfer between accounts (`bank.py`). `work` is a task's type,
+and `work_s` how long it sleeps. Tasks that share an *order key* must run one at a time in submit order, and submits
+that share a *unique value* must create only one task.
 """
 
 from __future__ import annotations
@@ -15,9 +18,9 @@ from quorate.executor import encode_arguments
 
 HANDLERS = "quorate.cluster.chaos.load.handlers"  # not imported here, because that would register the handlers
 BANK_VARIABLE = "QUORATE_CHAOS_BANK"  # environment variable with the address of the accounts
-SPECIAL_VARIABLE = (
-    "QUORATE_CHAOS_SPECIAL"  # set in the environment of the one node that has the handler `chaos_special`
-)
+# Set in the environment of the one node that has the handler `chaos_special`. The others pass such tasks to it.
+SPECIAL_VARIABLE = "QUORATE_CHAOS_SPECIAL"
+# The relative frequency of each type of task
 WEIGHTS = {
     TaskType.AT_LEAST_ONCE: 40,
     TaskType.EXACTLY_ONCE: 25,
@@ -32,17 +35,18 @@ WEIGHTS = {
     TaskType.ORDER_KEY: 8,
     TaskType.USER_HANDLER: 20,  # only if the user gave a handler
 }
-DELAY_S = (0.5, 5.0)
+DELAY_S = (0.5, 5.0)  # the range of the delays of delayed tasks
 CANCEL_S = 3.0  # delay of the tasks that are cancelled right after their submit
 LIMIT, LIMITED_S = 2, 0.1  # the concurrency limit, and the duration of each limited task
 ORDER_KEYS, ORDERED_TASK_S = 4, 0.05  # the number of order keys, and the duration of each task that has one
 FAILING_SHARE = 0.1  # the fraction of tasks with an order key that fail their first attempt
 BACKLOG_TASKS, BACKLOG_PER_MINUTE = 3000, 100  # submitted before the first fault, and their rate limit
-# Some special tasks are too large to travel with a loan. They also fill the log, so the backlog gets copied forward.
+# Some special tasks are too large to be passed between nodes in a message, and must be read from Kafka. They also fill
+# the task topic, which makes the cluster copy the waiting backlog to the end of its partitions.
 LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
-SUBMITS_PER_VALUE = 3  # on average
+SUBMITS_PER_VALUE = 3  # the average number of submits with the same unique value
 SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # task durations, and the fraction of long tasks
-SLOW_S = (10.0, 20.0)  # a silent node's tasks are taken over after 11 s or more
+SLOW_S = (10.0, 20.0)  # the range of slow tasks' durations; a silent node's tasks are taken over after 11 s or more
 
 
 def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> tuple[TaskType, NewTask]:
@@ -56,7 +60,8 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
             return work, NewTask(handler=user_handler, arguments=encode_arguments((number,), {}))
         case TaskType.EXACTLY_ONCE:
             source, target = rng.sample(range(ACCOUNTS), 2)
-            transfer = (number, source, target, rng.randrange(1, 1000), work_s)
+            cents = rng.randrange(1, 1000)
+            transfer = (number, source, target, cents, work_s)
             return work, NewTask(handler="chaos_transfer", arguments=encode_arguments(transfer, {}))
         case TaskType.SLOW:
             slow = (str(effects), work.value, number, round(rng.uniform(*SLOW_S), 3))
@@ -68,7 +73,8 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
             padding = {"padding": bytes(LARGE_BYTES if rng.random() < LARGE_SHARE else 0)}
             return work, NewTask(handler="chaos_special", arguments=encode_arguments(special, padding))
         case TaskType.ORDER_KEY:
-            step = encode_arguments((str(effects), number, ORDERED_TASK_S, rng.random() < FAILING_SHARE), {})
+            is_failing = rng.random() < FAILING_SHARE
+            step = encode_arguments((str(effects), number, ORDERED_TASK_S, is_failing), {})
             name, order_key = rng.choice(("chaos_step", "chaos_long_step")), f"order-{rng.randrange(ORDER_KEYS)}"
             return work, NewTask(handler=name, arguments=step, order_key=order_key)
         case TaskType.LIMITED:
@@ -77,6 +83,7 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
     name = "chaos_at_most_once" if work is TaskType.AT_MOST_ONCE else "chaos_append"
     arguments = encode_arguments((str(effects), work.value, number, work_s), {})
     if work is TaskType.UNIQUE:
+        # Roughly the number of unique submits so far. The set of values grows with it, so that values keep repeating.
         submits = number * WEIGHTS[TaskType.UNIQUE] // 100
         return work, NewTask(
             handler=name, arguments=arguments, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
@@ -92,6 +99,7 @@ def backlog_task(number: int, effects: Path) -> NewTask:
 
 
 def read_effects(path: Path) -> list[Effect]:
+    """Parse the effects file. Some lines have a fifth column, the run's start time; otherwise `began_s` is 0."""
     if not path.exists():
         return []
     rows = (line.split() for line in path.read_text(encoding="utf-8").splitlines())

@@ -1,4 +1,8 @@
-"""`quorate chaos`: injects faults into a temporary cluster under load, and checks the invariants."""
+"""`quorate chaos`: injects faults into a temporary cluster under load, and checks the invariants.
+
+This module handles the options, the working directory and the exit status. `quorate.cluster.chaos.run` performs the
+run.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ if TYPE_CHECKING:
 
 EXIT_VIOLATION = 1
 EXIT_NOT_RUN = 2
-SEEDS = 1_000_000  # keeps seeds short enough to retype
+SEEDS = 1_000_000  # random seeds are below this, so that they are short enough to retype
 
 
 class Acks(StrEnum):
@@ -129,7 +133,7 @@ def chaos(
         only=tuple(word.strip().lower() for word in faults.split(",") if word.strip()),
     )
     with reporting_errors():
-        run_config.kinds()
+        run_config.kinds()  # validates --faults
     if plan:
         _print_plan(run_config, json)
         return
@@ -154,7 +158,7 @@ def chaos(
     except (QuorateError, BrokerError, OSError, sqlite3.Error) as error:
         raise error_exit(f"the chaos test could not run: {error}", EXIT_NOT_RUN) from None
     echo(json_text.dumps(result.as_json()) if json else result.as_text())
-    if result.has_passed:  # otherwise the topics and ledgers are kept as evidence
+    if result.has_passed:  # after a violation, the Kafka and Raft data are kept as evidence
         shutil.rmtree(folder / "cluster" if keep else folder, ignore_errors=True)
     if keep or not result.has_passed:
         echo(f"report: {page}", err=True)

@@ -15,6 +15,7 @@ from quorate.cluster.values.views import DrainState
 
 EMPTY_WITHIN_S = 30.0
 POLL_S = 0.2
+# By the state that `_await_empty` returns
 STATE_TEXTS = {
     "": "does not answer at the given addresses, so it may still be running tasks",
     DrainState.UNDER_WAY: "is still finishing its running tasks: see `quorate lanes`",
@@ -34,7 +35,7 @@ def drain(
 
     The node keeps running and remains a member. It stays drained until you use --undo.
     """
-    subject = f"node:{node}"
+    subject = f"node:{node}"  # pausing this subject drains the node
     if undo:
         client.resume(subject)
         state, message = "", f"{node} accepts tasks again"
@@ -53,7 +54,9 @@ def _await_empty(client: Client, node: str, timeout_s: float) -> str:
     deadline = time.monotonic() + timeout_s
     while True:
         views = [view for view in client.nodes() if view.peer == node]
-        state = next((view.drain or DrainState.UNDER_WAY.value for view in views), "")
+        if not views:
+            return ""
+        state = views[0].drain or DrainState.UNDER_WAY.value  # empty until the node has learned of the drain
         if state != DrainState.UNDER_WAY or time.monotonic() >= deadline:
             return state
         time.sleep(POLL_S)

@@ -1,4 +1,9 @@
-"""`quorate ledger`: backs up and inspects a ledger, and restores it after a quorum of disks is lost."""
+"""`quorate ledger`: backs up and inspects a ledger, and restores it after a quorum of disks is lost.
+
+The *ledger* is the state that Raft replicates to every node. It records the members, which task IDs (*keys*) have been
+issued and executed, and the idempotency keys (*unique values*) in use. The tasks themselves are in Kafka. These
+commands work on a ledger's files and contact no node.
+"""
 
 from __future__ import annotations
 
@@ -86,11 +91,12 @@ def restore(
             _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
         if not is_sure:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
-        # Without these, the node will take over the topics and start its keys above those in Kafka.
+        # The cluster's identity is stored as unique values. Removing it makes the restored node take over the topics
+        # like a new cluster, and issue only keys above those in Kafka.
         for value in LEDGER_IDENTITY_VALUES:
             stored.unbind(value)
         try:
-            moved = stored.begin_anew(target, listen)
+            moved = stored.begin_anew(target, listen)  # returns where it moved the previous ledger, if any
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None
     echo(f"{target} is ready{f'; the previous ledger was moved to {moved}' if moved else ''}")
@@ -103,6 +109,7 @@ def restore(
 
 
 def _read(path: Path) -> StoredLedger:
+    """Load the ledger from a node's data directory, a ledger directory or a backup file. Raises `SettingsError`."""
     from quorate.cluster.engine.tables.all_tables import new_tables
     from quorate.consensus import StoredLedger
 

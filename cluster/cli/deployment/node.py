@@ -1,4 +1,9 @@
-"""`quorate node`: runs one node in the foreground until SIGTERM or SIGINT."""
+"""`quorate node`: runs one node in the foreground until SIGTERM or SIGINT.
+
+With `--check`, it only inspects the settings and the machine. Otherwise `_serve` starts three parts: the `Node`, which
+consumes Kafka, takes part in Raft and runs tasks; the API server for clients; and an optional HTTP server at the
+address `settings.probes`, for the web UI, metrics and health checks. A `Guard` holds the API's TLS and token settings.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +50,7 @@ class _StoppedEarly(BaseException):
 POLL_S = 0.2  # polling interval for a failed node; signals are noticed immediately
 SHUTDOWN_MARGIN_S = 60.0  # added to the grace period: four times the margin recommended for orchestrators
 EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
-# The default threshold of 700 objects accounts for an eighth of a task's cost, although tasks create no cycles.
+# At the default threshold of 700 objects, garbage collection is an eighth of a task's cost, yet tasks create no cycles.
 GC_THRESHOLD = (50_000, 20, 50)
 
 
@@ -85,6 +90,7 @@ def node(
 ) -> None:
     """Run one node in the foreground until SIGTERM or Ctrl-C."""
     with reporting_errors():
+        # The `[kafka]` table of the config file holds Kafka client properties.
         table = {
             name.removeprefix("kafka."): value
             for name, value in (context.default_map or {}).items()
@@ -101,6 +107,7 @@ def node(
 
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
+    """Print the problems that would affect this node, without starting it."""
     from quorate.cluster.node.machine import inspect_machine
     from quorate.cluster.node.start_check import start_problems
     from quorate.cluster.server.guard import Guard
@@ -124,6 +131,7 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
 
 
 def _run(settings: NodeSettings, *, json_output: bool) -> None:
+    """Install the signal handlers and serve. The first signal during startup interrupts it with `_StoppedEarly`."""
     stop, is_started = threading.Event(), threading.Event()
 
     def on_signal(signum: int, frame: FrameType | None) -> None:
@@ -141,6 +149,7 @@ def _run(settings: NodeSettings, *, json_output: bool) -> None:
 
 
 def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.Event, *, json_output: bool) -> None:
+    """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
     from quorate.cluster.node.core_affinity import CoreAffinity
 
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
@@ -153,13 +162,14 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
     add_cwd_to_path()
     log_to_stderr(LogForm(settings.log))
     try:
-        for warning in without_effect(os.environ):
+        for warning in without_effect(os.environ):  # probably misspelled QUORATE_* variables
             logging.getLogger(__name__).warning("%s", warning)
         running = Node(settings)
     except ConsensusError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     report_thread_crashes(running.fail)
     address = settings.bound(settings.api)
+    # Let handlers call this node's API. `own_node` has the address and credentials that they need.
     guard, own_node = admit_handlers(settings, Guard.of(settings))
     os.environ.update(own_node.variables())  # worker processes inherit them
     server = ApiServer(
@@ -187,7 +197,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
             echo(f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}")
         affinity = CoreAffinity()
         while not stop.wait(POLL_S) and not running.failed.is_set():
-            affinity.turn()
+            affinity.turn()  # pins the busy threads to one CPU core while the node is under load
     except (CertificateError, Refused) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
     except ConsensusError as error:
@@ -215,8 +225,8 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
 def _shutdown_watchdog(*, within_s: float) -> Iterator[None]:
     """Terminate the process if the enclosed shutdown fails or takes longer than `within_s`.
 
-    A graceful shutdown needs memory and threads, and can hang without them. A supervisor would never replace such a
-    process. The kernel's timer needs neither.
+    A graceful shutdown can hang when memory or threads are exhausted, and a supervisor would never replace such a
+    process. The kernel's timer works even then: its SIGALRM ends the process.
     """
     signal.setitimer(signal.ITIMER_REAL, within_s)
     try:

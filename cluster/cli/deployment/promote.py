@@ -1,4 +1,7 @@
-"""`quorate member promote`: turns non-voting nodes into voters."""
+"""`quorate member promote`: turns non-voting nodes into voters.
+
+A *voter* is a member of the Raft group that counts toward the quorum. A non-voting node runs tasks but does not vote.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.engine.members.votes import refuse_promotion
 from quorate.cluster.values.errors import Refused
 
-CHANGE_S = 30.0  # per membership change
+CHANGE_S = 30.0  # the default timeout of each membership change
 
 
 @with_client

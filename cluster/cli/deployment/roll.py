@@ -1,4 +1,8 @@
-"""`quorate member roll`: restarts the nodes one at a time while the cluster keeps working."""
+"""`quorate member roll`: restarts the nodes one at a time while the cluster keeps working.
+
+A node opens a new numbered *session* whenever it starts, so a changed session number shows that it has restarted.
+`node.peer` is a node's Raft address, and `node_s` the time allowed for each node's restart.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,6 @@ class RollingRestart:
 
     def __init__(self, client: Client, restart: Callable[[NodeView], None], node_s: float) -> None:
         self._client, self._restart, self._node_s = client, restart, node_s
-        # A restarted node has a new session.
         self._initial_sessions = {node.peer: node.session for node in self._await_all_ready(INITIAL_READY_S)}
 
     def next(self) -> NodeView | None:
@@ -78,6 +81,7 @@ class RollingRestart:
         return min(remaining, key=lambda node: (node.is_leader, node.name), default=None)
 
     def restart(self, node: NodeView) -> None:
+        """Trigger the node's restart, and wait until it no longer reports its old session. Raises `Unavailable`."""
         self._restart(node)
         deadline = time.monotonic() + self._node_s
         while node.session in [view.session for view in self._client.nodes() if view.peer == node.peer]:
@@ -103,6 +107,8 @@ class RollingRestart:
 
 
 def _by_command(command: str) -> Callable[[NodeView], None]:
+    """Return a function that restarts a node by running the user's --with command."""
+
     def restart(node: NodeView) -> None:
         host = node.peer.rpartition(":")[0].strip("[]")
         argv = [part.replace("{name}", node.name).replace("{host}", host) for part in shlex.split(command)]
@@ -119,10 +125,11 @@ def _by_command(command: str) -> Callable[[NodeView], None]:
 
 
 def _local(directory: Path, node_s: float) -> Callable[[NodeView], None]:
+    """Return a function that restarts a node of the cluster that `quorate up` started in `directory`."""
     cluster = LocalCluster.attach(directory)
 
     def restart(node: NodeView) -> None:
         cluster.restart_node(node.name, timeout_s=node_s)
-        cluster.leave()
+        cluster.leave()  # the new process keeps running after this command exits
 
     return restart

@@ -54,10 +54,12 @@ def topics(
         table.add_column(title, no_wrap=True)
     table.add_column("changes needed")
     for topic in surveyed:
+        # `to_have` is the minimum number of partitions, and `to_set` has the topic settings to correct.
         changes = [f"{topic.to_have} partitions"] if topic.lacks_partitions else []
         changes += [
             f"{name}={value}{' (optional)' if name in OPTIONAL else ''}" for name, value in topic.to_set.items()
         ]
+        # `unknown` says why the topic's settings could not be read, if so.
         needed = "missing" if topic.is_missing else topic.unknown or ", ".join(changes)
         table.add_row(topic.topic, str(topic.partitions), str(topic.copies), needed)
     print_table(table)

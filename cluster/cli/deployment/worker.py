@@ -1,4 +1,7 @@
-"""`quorate worker`: runs a remote worker for Python handlers in the foreground until SIGTERM or SIGINT."""
+"""`quorate worker`: runs a remote worker for Python handlers in the foreground until SIGTERM or SIGINT.
+
+A *remote worker* is started separately from a node, connects to it over gRPC and runs tasks for it.
+"""
 
 from __future__ import annotations
 
@@ -114,6 +117,7 @@ def worker(
         raise error_exit(str(error), EXIT_REFUSED) from None
     echo(f"worker for {node} is ready")
     try:
+        # `running.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
         while not stop.wait(POLL_S) and not running.wait(0.0):
             pass
     except ExecutorError as error:

@@ -2,6 +2,10 @@
 
 Each API call processes one slice of the dead-letter topic, and stores its changes before it reports them. An
 interrupted command can therefore be run again without losing or repeating anything.
+
+A *dead* task has failed permanently. It is *settled* once it has been retried or discarded. On the command line, its
+*name* is its *key* (the integer task ID). A record that is not a valid task has the key 0, and is named by its *place*:
+its PARTITION:OFFSET in the topic.
 """
 
 from __future__ import annotations
@@ -156,6 +160,7 @@ def discard_dead(
 
 
 def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str | None, json_output: bool) -> None:
+    """Apply `verb`, "retry" or "discard", and print the result. Exit with an error if a task is missing or fails."""
     columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), TimeRemainingColumn())
     done: list[SettledView] = []
     failed: list[SettledView] = []
@@ -169,8 +174,8 @@ def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str
         print_json({"verb": verb, "done": [asdict(task) for task in done], "failed": [asdict(task) for task in failed]})
     else:
         echo(f"{len(done)} {'resubmitted' if verb == 'retry' else 'discarded'}")
-        if verb == "retry":
-            for task in done if selection.keys else ():
+        if verb == "retry" and selection.keys:
+            for task in done:
                 echo(f"{task.key} is now {task.new_key}")
         for task in failed[:ERRORS_SHOWN]:
             echo(f"{task.key or task.place}: {task.error}")
@@ -184,6 +189,7 @@ def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str
 
 def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
     """Return the newest `limit` dead tasks and the total count. The topic is read from its oldest record."""
+    # A min-heap of the newest tasks. The middle number breaks ties, so that tasks are never compared.
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
@@ -205,12 +211,14 @@ def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[Dea
 def _required_filter(
     names: list[str] | None, handler: str, since: str, error: str, outcome: str, all_of_them: bool
 ) -> DeadFilter:
+    """Like `_filter`, but refuse an empty selection unless --all was given."""
     if not (names or handler or since or error or outcome or all_of_them):
         raise Refused("no tasks selected: give task keys, --handler, --since, --error, --outcome or --all")
     return _filter(names, handler, since, error, outcome)
 
 
 def _filter(names: list[str] | None, handler: str, since: str, error: str, outcome: str) -> DeadFilter:
+    """Validate the command's arguments and build the filter. Raises `Refused`."""
     if outcome not in ("", *FINAL_FAILURES):
         raise Refused(f"--outcome is {outcome[:20]!r}: give {' or '.join(FINAL_FAILURES)}")
     keys: list[int] = []
@@ -237,6 +245,7 @@ def _filter(names: list[str] | None, handler: str, since: str, error: str, outco
 
 
 def _confirm(action: str, selection: DeadFilter, *, is_sure: bool) -> None:
+    """Ask for confirmation, unless `is_sure` is set or the user named the tasks individually."""
     if is_sure or selection.keys or selection.places:
         return
     conditions = (

@@ -1,4 +1,12 @@
-"""`quorate doubt`: inspects and resolves tasks in doubt, and lists possible duplicate effects."""
+"""`quorate doubt`: inspects and resolves tasks in doubt, and lists possible duplicate effects.
+
+A task is *in doubt* if a run was interrupted and the handler's *check*, a function that looks for the task's effect,
+cannot tell whether the effect happened. An operator then decides whether the task runs again.
+
+A *key* is a task's integer ID. A *claim* is a node's right to run a task. It belongs to the node's *session*, a
+numbered period that ends when the node stops or its lease expires. A run is *overtaken* if it finished after another
+session had taken over its task.
+"""
 
 from __future__ import annotations
 
@@ -103,6 +111,7 @@ def resolve_doubts(
     if bool(keys) == bool(why):
         raise Refused("give either task keys or --why with part of their reason")
     decision = "executed" if executed else "retry"
+    # The given keys without duplicates, or else the tasks whose reason matches --why.
     chosen = list(dict.fromkeys(keys or ())) or [
         task.key for page in client.doubts() for task in page.doubts if why.casefold() in task.why.casefold()
     ]

@@ -13,6 +13,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import ExplainView, RunView
 
+# For the states whose names do not read as a verb. "In doubt" means that the run may or may not have had its effect.
 STATE_VERBS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "became in doubt"}
 
 

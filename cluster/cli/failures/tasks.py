@@ -1,4 +1,8 @@
-"""`quorate tasks`: lists recently finished runs, newest first."""
+"""`quorate tasks`: lists recently finished runs, newest first.
+
+A *run* is one attempt at a task, and a *key* is a task's integer ID. The runs come from the cluster's history. Under
+high load, the history only counts some successful runs instead of recording them; a page reports those as `left_out`.
+"""
 
 from __future__ import annotations
 
@@ -125,6 +129,7 @@ def _newest(client: Client, task_filter: TaskFilter, after: str, limit: int) -> 
 
 
 def _footer(count: int, last_page: HistoryPage) -> str:
+    """Describe how far back the search went, what was left out, and how to get the next page."""
     runs = f"{count} runs" if count != 1 else "1 run"
     lines = [
         f"{runs}, searched back to {local_time(last_page.back_to_ms)}"

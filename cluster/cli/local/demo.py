@@ -1,8 +1,9 @@
 """`quorate demo`: runs a job on a local cluster, kills the leader, and verifies that no task is lost.
 
 Each file of the standard library becomes one task. `quorate.cluster.local.audit` compares three sources that are
-independent of this program's counters: Kafka for submitted tasks, the ledger for executed tasks, and an SQLite file for
-their effects.
+independent of this program's counters: Kafka for submitted tasks, the *ledger* (the state that Raft replicates) for
+executed tasks, and an SQLite file for their *effects*, the rows that the tasks write. A *key* is a task's integer ID. A
+*dead* task has failed permanently.
 """
 
 from __future__ import annotations
@@ -40,12 +41,12 @@ from quorate.executor.text.printable import printable
 PREFIX = "quorate"
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
 SUBMIT_TASKS = 200  # per call: small enough to keep the progress bar moving, and far below the client's limit
-KILL_AT_SHARE = 0.3
+KILL_AT_SHARE = 0.3  # the leader is killed when this fraction of the tasks has finished
 RESTART_AFTER_S = 5.0  # longer than an election, shorter than the job
 EXECUTED_WITHIN_S = 120.0
 READ_WITHIN_S = 30.0
 PROGRESS_EVERY_S = 0.2
-VIEW_EVERY_S = 0.05
+VIEW_EVERY_S = 0.05  # how often the nodes are asked who the leader is
 LEADER_WITHIN_S = 20.0
 DEAD_SHOWN_MAX = 3
 APACHE_KAFKA = "Apache Kafka"
@@ -151,6 +152,7 @@ def standard_library() -> list[Path]:
 
 
 def _run(folder: Path, nodes: int, console: Console) -> Report:
+    """Start a broker and the nodes, run the job, audit it, and stop everything."""
     from quorate.cluster.kafka.queries.span_reader import read_record_keys
     from quorate.cluster.kafka.writing.producer import MockBroker  # other commands do not need Kafka
     from quorate.cluster.local.demo_handlers import open_effects  # importing it registers the demo handlers
@@ -162,7 +164,7 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
     files = standard_library()
     with contextlib.ExitStack() as cleanup:  # always stops the nodes first, then the broker
         broker: DevBroker | MockBroker = DevBroker(folder / "broker")
-        cleanup.callback(lambda: broker.stop())
+        cleanup.callback(lambda: broker.stop())  # a lambda, because `broker` may be replaced below
         try:
             console.print(f"Starting {APACHE_KAFKA} in {folder} ...", soft_wrap=True)
             kafka = broker.start()
@@ -228,8 +230,10 @@ def _run_job(
     ) as progress:
         keys = _submit(client, files, database, progress)
         bar = progress.add_task("executed", total=len(keys))
-        kill_at = KILL_AT_SHARE if len(addresses) >= 3 else 2.0  # above 1: too few nodes to kill one
-        if _show_progress(client, keys, progress, bar, until=kill_at, deadline=deadline) or kill_at > 1:
+        can_lose_a_node = len(addresses) >= 3  # fewer nodes would lose their quorum
+        kill_at = KILL_AT_SHARE if can_lose_a_node else 1.0
+        all_executed = _show_progress(client, keys, progress, bar, until=kill_at, deadline=deadline)
+        if all_executed or not can_lose_a_node:
             return keys, 0.0
         leader = _leader(client)
         cluster.kill(leader)

@@ -1,4 +1,9 @@
-"""Reloads handlers on every node of a cluster, and waits until the new code is live."""
+"""Reloads handlers on every node of a cluster, and waits until the new code is live.
+
+A *source* is a place from which a node loads handlers, such as Python modules, a plugin or a jar. Each node reports its
+sources in a `HandlersView`. For each source, `version` is the version in use, and `newest` the one that was requested
+last. They differ while the new code loads, and after it was rejected. Nodes before 0.3.0 leave `newest` empty.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +30,13 @@ def reload_everywhere(client: Client, source: str, timeout_s: float | None) -> l
     call returns when every node has loaded or rejected the code. Raises `Refused` or `Unavailable`.
     """
     with ExitStack() as stack:
-        clients, members = [client], _members(client)
-        if others := ",".join(filter(None, members.values())):
+        clients, other_members = [client], _other_members(client)
+        if others := ",".join(filter(None, other_members.values())):
             clients.append(stack.enter_context(Client(others)))
         before = _views(clients)
-        expected = {name for name, view in before.items() if _affected_sources(view, source)} | (
-            members.keys() - before.keys()
-        )
+        affected = {name for name, view in before.items() if _affected_sources(view, source)}
+        silent = other_members.keys() - before.keys()  # running, but unknown whether they have the source
+        expected = affected | silent
         views = _start_reload(clients, source)
         if missed := sorted(expected - views.keys()):
             raise Unavailable(
@@ -54,11 +59,9 @@ def require_live(views: Sequence[HandlersView], source: str) -> None:
     nodes_by_error: dict[str, list[str]] = {}
     for view in views:
         for loaded in _affected_sources(view, source):
-            if (
-                loaded.newest
-                and not loaded.is_loading
-                and (loaded.version != loaded.newest or loaded.state not in LIVE)
-            ):
+            has_outcome = loaded.newest and not loaded.is_loading
+            is_live = loaded.version == loaded.newest and loaded.state in LIVE
+            if has_outcome and not is_live:
                 nodes_by_error.setdefault(f"{loaded.name}: {' '.join(loaded.why.split())}", []).append(view.node)
     if nodes_by_error:
         errors = (f"on {', '.join(nodes)}: {why}" for why, nodes in nodes_by_error.items())
@@ -78,7 +81,7 @@ def summary(views: Sequence[HandlersView], source: str) -> str:
     return "; ".join(parts)
 
 
-def _members(client: Client) -> dict[str, str]:
+def _other_members(client: Client) -> dict[str, str]:
     """Return the API addresses of the running members that `client` does not reach, by name."""
     views = client.nodes()
     if not views:
@@ -92,6 +95,7 @@ def _members(client: Client) -> dict[str, str]:
 
 
 def _start_reload(clients: Sequence[Client], source: str) -> dict[str, HandlersView]:
+    """Ask the nodes of all clients to reload, and return the views of those that started to, by node name."""
     views: dict[str, HandlersView] = {}
     refusals: list[Refused] = []
     for client in clients:
@@ -109,6 +113,7 @@ def _views(clients: Sequence[Client]) -> dict[str, HandlersView]:
 
 
 def _loading(views: dict[str, HandlersView], source: str) -> list[str]:
+    """Return the names of the nodes that are still loading the new code."""
     return [
         name for name, view in views.items() if any(loaded.is_loading for loaded in _affected_sources(view, source))
     ]

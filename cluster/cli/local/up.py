@@ -23,7 +23,7 @@ from quorate.cluster.values.errors import QuorateError
 from quorate.executor import Guarantee
 
 KAFKA_TIMEOUT_S = 8.0
-RELOAD_S = 30.0  # an import that hangs delays the next save for this long
+RELOAD_S = 30.0  # the timeout of a reload; if an import hangs, the next change is noticed only after this long
 
 
 def up(
@@ -95,6 +95,7 @@ def up(
             voters=voters,
             take_over_topics=take_over_topics,
         )
+        # An existing cluster keeps its original settings, so warn about options on the command line that differ.
         explicit = {
             name: value
             for name, value in {
@@ -118,9 +119,9 @@ def up(
                 f"interrupted; processes that had started are still running: stop them with `quorate down --dir {directory}`",
                 EXIT_FAILED,
             ) from None
-        cluster.leave()
+        cluster.leave()  # the processes keep running after this command exits
         with Client(",".join(node["api"] for node in description["nodes"])) as client:
-            for line in ledger_loss(client.nodes()):
+            for line in ledger_loss(client.nodes()):  # warns if the state that Raft replicates was recently lost
                 echo(line, err=True)
             if json_output:
                 print_json(description)
@@ -159,6 +160,7 @@ def _reload_on_save(client: Client, directory: Path) -> None:
 
 
 def _reload(client: Client) -> None:
+    """Reload all handlers on every node, and print the outcome instead of raising."""
     try:
         views = reload_everywhere(client, "", RELOAD_S)
         require_live(views, "")

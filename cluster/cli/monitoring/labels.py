@@ -1,4 +1,9 @@
-"""`quorate labels`: shows the lane learned for each handler and kind, and the measurements behind it."""
+"""`quorate labels`: shows the lane learned for each handler and kind, and the measurements behind it.
+
+A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`. A *kind*
+is an optional name for a subset of a handler's tasks that is measured separately. The cluster chooses the lane by
+measuring runs, and that choice is called a *label*.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,7 @@ def labels(client: Client, json_output: JsonOption = False) -> None:
         table.add_row(
             row.handler,
             row.kind,
-            f"{row.lane} *" if row.routes else row.lane,
+            f"{row.lane} *" if row.routes else row.lane,  # `routes`: whether new tasks go to this lane
             row.node,
             seconds(row.mean_s),
             seconds(row.p95_s),

@@ -1,4 +1,9 @@
-"""`quorate lanes`: shows the queued and running tasks per lane and node, and recent scheduling decisions."""
+"""`quorate lanes`: shows the queued and running tasks per lane and node, and recent scheduling decisions.
+
+A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`. A
+*runner* is a worker process, and a *slot* is its capacity to run one task. The *backlog* is the estimated run time of
+unfinished tasks. Each node answers with a `LanesView`, whose `reasons` are its recent scheduling decisions.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,7 @@ def lanes(
     print_table(_runners(views))
     if any(view.longest for view in views):
         print_table(_longest(views))
-    print_table(_backlog(views[0].backlog))
+    print_table(_backlog(views[0].backlog))  # every node reports the backlog of the whole cluster
     if why:
         print_table(_reasons(views))
 
@@ -86,8 +91,8 @@ def _longest(views: Sequence[LanesView]) -> Table:
     for title in ("task", "handler", "lane", "node", "running for"):
         table.add_column(title, no_wrap=True)
     running = [(task, view.node) for view in views for task in view.longest]
-    for one, node in sorted(running, key=lambda row: row[0].running_s, reverse=True)[:LONGEST_SHOWN]:
-        table.add_row(str(one.key), f"{one.handler} {one.kind}".rstrip(), one.lane, node, seconds(one.running_s))
+    for task, node in sorted(running, key=lambda row: row[0].running_s, reverse=True)[:LONGEST_SHOWN]:
+        table.add_row(str(task.key), f"{task.handler} {task.kind}".rstrip(), task.lane, node, seconds(task.running_s))
     return table
 
 

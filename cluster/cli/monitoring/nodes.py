@@ -1,4 +1,8 @@
-"""`quorate nodes`: shows the state, leader, round-trip times and lanes that each reachable node reports."""
+"""`quorate nodes`: shows the state, leader, round-trip times and lanes that each reachable node reports.
+
+A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`. Each node
+answers with a `NodeView`, whose `peers` are the Raft members as that node sees them.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,7 @@ def nodes(
     if not views:
         raise Unavailable(NO_NODE)
     if latency:
+        # Also ask the members whose addresses were not given, so that the matrix is complete.
         apis = {view.api for view in views} | {peer.api for view in views for peer in view.peers if peer.api}
         with Client(",".join(sorted(apis))) as all_nodes:
             views = all_nodes.nodes()
@@ -55,6 +60,8 @@ def nodes(
             echo(f"{view.name} is not ready: {view.why_not_ready}")
         if view.certificate_ends is not None:
             echo(_certificate(view.name, datetime.fromisoformat(view.certificate_ends), datetime.now(UTC)))
+    # Tasks that need an operator: those that may or may not have had their effect ("in_doubt"), and permanent failures
+    # that were neither retried nor discarded ("dead_open").
     waiting = {name: max(view.counters.get(name, 0) for view in views) for name in ("in_doubt", "dead_open")}
     if waiting["in_doubt"]:
         echo(f"{counted(waiting['in_doubt'], 'task')} in doubt, waiting for your decision: `quorate doubt list`")
@@ -70,6 +77,7 @@ def round_trips(views: Sequence[NodeView]) -> dict[str, dict[str, float | None]]
 
 
 def _matrix(views: Sequence[NodeView]) -> Table:
+    """Return a table of round-trip times, with a row and a column for each node."""
     trips = {view.name: {peer.name: peer for peer in view.peers} for view in views}
     names = sorted(trips.keys() | {name for row in trips.values() for name in row})
     table = Table(title="round trips in ms")
@@ -83,6 +91,7 @@ def _matrix(views: Sequence[NodeView]) -> Table:
 
 
 def _trip(row: Mapping[str, PeerView], source: str, target: str) -> str:
+    """Return the matrix cell for the link from `source` to `target`. `row` has the peers of `source` by name."""
     if source == target or target not in row:
         return ""
     peer = row[target]
@@ -91,8 +100,8 @@ def _trip(row: Mapping[str, PeerView], source: str, target: str) -> str:
     return "connected" if peer.round_trip_ms is None else f"{peer.round_trip_ms:.1f}"
 
 
-def _certificate(node: str, ends: datetime, now: datetime) -> str:
-    days = (ends - now).days
+def _certificate(node: str, expires_at: datetime, now: datetime) -> str:
+    days = (expires_at - now).days
     renew = ": renew it with `quorate certs node`" if days < EXPIRES_SOON.days else ""
     return f"the certificate of {node} is valid for {days} days{renew}"
 

@@ -1,4 +1,8 @@
-"""`quorate queue`: counts and lists unfinished tasks, and runs delayed tasks early."""
+"""`quorate queue`: counts and lists unfinished tasks, and runs delayed tasks early.
+
+An *unfinished* task is waiting, running, delayed or awaiting a retry. A *key* is a task's integer ID. A task is *in
+doubt* if it may or may not have had its effect, and waits for an operator's decision.
+"""
 
 from __future__ import annotations
 
@@ -63,6 +67,7 @@ def list_tasks(
 
     Use `quorate explain KEY` for a task's traceback, and `quorate cancel KEY` to cancel it.
     """
+    # Fetch one page at a time, each no larger than the rest of the limit, so that the final cursor skips no task.
     found, is_complete = list[UnfinishedView](), True
     while True:
         remaining = limit - len(found)
@@ -119,6 +124,7 @@ def _print_page(page: UnfinishedPage, state: str) -> None:
 
 
 def _when(task: UnfinishedView) -> str:
+    """Return how long and where a task has been running, or else its due time or submit time."""
     return f"{_age(task.started_ms)} on {task.node}" if task.node else local_time(task.due_ms or task.submitted_ms)
 
 

@@ -1,4 +1,8 @@
-"""`quorate top`: shows a live, full-screen view of the cluster."""
+"""`quorate top`: shows a live, full-screen view of the cluster.
+
+Each refresh takes a snapshot, and `activity` computes rates from the last two. A *lane* is one of four classes of tasks
+with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
+"""
 
 from __future__ import annotations
 
@@ -44,9 +48,10 @@ def top(
 
     Press q or Ctrl-C to quit. With --json, prints one line per refresh.
     """
+    refreshes = range(looks) if looks else count()
     before = _snapshot(client, failures)
     if json_output:
-        for _ in range(looks) if looks else count():
+        for _ in refreshes:
             time.sleep(every_s)
             now = _snapshot(client, failures)
             print_json(asdict(activity(before, now)))
@@ -55,7 +60,7 @@ def top(
     console = PlainConsole()
     with _keyboard() as wait_for_key, Live(console=console, screen=console.is_terminal, auto_refresh=False) as live:
         live.update(_render(activity(before, before), console.height), refresh=True)
-        for _ in range(looks) if looks else count():
+        for _ in refreshes:
             if wait_for_key(every_s) == "q":
                 return
             now = _snapshot(client, failures)
@@ -69,7 +74,7 @@ def _snapshot(client: Client, failures: bool) -> ClusterSample:
     if not nodes:
         raise Unavailable(NO_NODE)
     runs: list[RunView] = []
-    for state in ("failed", "dead") if failures else ("",):
+    for state in ("failed", "dead") if failures else ("",):  # "" selects all states
         try:
             runs += next(client.history(TaskFilter(state=state), limit=RUNS_MAX)).runs
         except (Unavailable, Refused):  # the other tables are useful without the history
@@ -79,6 +84,7 @@ def _snapshot(client: Client, failures: bool) -> ClusterSample:
 
 
 def _render(now: Activity, height: int) -> Group:
+    """Lay out a screen of `height` lines. `now.needs` are the lines of the health summary; runs fill the rest."""
     head = Text(f"{now.ended_per_s:.0f} finished/s, {now.failed_per_s:.0f} failed/s    {time.strftime('%H:%M:%S')}")
     max_rows = max(3, height - FIXED_LINES - len(now.nodes) - len(now.backlog) - len(now.needs))
     return Group(head, *now.needs, _nodes(now), _backlog(now), _runs(now, max_rows))

@@ -1,4 +1,8 @@
-"""`quorate cancel`: cancels tasks by key, or all tasks that were submitted from a file."""
+"""`quorate cancel`: cancels tasks by key, or all tasks that were submitted from a file.
+
+A *key* is a task's integer ID. The cluster answers with one `Cancellation` per key, which is truthy if the task is
+cancelled.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +57,7 @@ def cancel(
 
 
 def _print_cancellations(answers: list[Cancellation]) -> None:
+    """Print each answer. If there are many, print only some that were not cancelled, and the count of each state."""
     listed = (
         answers
         if len(answers) <= LISTED_MAX

@@ -12,6 +12,7 @@ from quorate.cluster.values.errors import Refused
 
 FORMAT = 'use JSON Lines, one object per line, such as {"handler": "send_mail", "args": ["ann@example.com"]}'
 _GAP = re.compile(r"[\s\ufeff]*")  # files that were concatenated have a byte order mark in the middle
+# A CSV file: its first line does not start like JSON and has a delimiter, or is only the heading "handler" or "args".
 _DELIMITED = re.compile(r"[^\n{\[][^\n]*[,;\t|]|(?i:handler|args)\s*\n")
 
 
@@ -32,13 +33,17 @@ def read_records(text: str, file: str) -> tuple[str, list[tuple[int, Any]]]:
     if _DELIMITED.match(text.lstrip()):
         raise Refused(f"{file} looks like CSV, which is not supported: {FORMAT}")
     records = list(_values(text, file))
-    if len(records) == 1 and isinstance(records[0][1], list):
-        return "item", list(enumerate(records[0][1], start=1))
+    if len(records) == 1:
+        [(_, only_value)] = records
+        if isinstance(only_value, list):
+            return "item", list(enumerate(only_value, start=1))
     return "line", records
 
 
 def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
-    decoder, line, start, end = json.JSONDecoder(), 1, 0, 0
+    """Yield each JSON value in the text with the number of the line on which it starts. Raises `Refused`."""
+    decoder, line = json.JSONDecoder(), 1
+    start = end = 0  # the position of the previous value in the text
     while True:
         gap = _GAP.match(text, end)
         assert gap is not None

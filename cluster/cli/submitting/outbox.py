@@ -1,4 +1,8 @@
-"""`quorate outbox`: runs the outbox relay, and manages the tasks that the cluster refused."""
+"""`quorate outbox`: runs the outbox relay, and manages the tasks that the cluster refused.
+
+The *outbox* is a table in the application's database, in which tasks are committed together with the application's
+data. The *relay* submits its rows to the cluster. A task that the cluster refuses stays in the table with its error.
+"""
 
 from __future__ import annotations
 
@@ -133,6 +137,7 @@ def _selected_ids(task_outbox: Outbox, connection: Any, ids: list[str] | None, a
 
 @contextmanager
 def _connected(database: str, table: str) -> Generator[Any, None, None]:
+    """Yield a connection to the database, and turn the driver's errors into `Unavailable`."""
     connect = connector(database)
     try:
         with closing(connect()) as connection:

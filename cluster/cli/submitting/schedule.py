@@ -1,4 +1,8 @@
-"""`quorate schedule`: manages cron, interval and one-time schedules."""
+"""`quorate schedule`: manages cron, interval and one-time schedules.
+
+A *firing* is one occurrence of a schedule, and creates one task. In a `ScheduleView`, `coming` lists the next fire
+times; as an argument, `coming` says how many of them to fetch.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ from quorate.cluster.values.views import ScheduleView
 from quorate.executor import Guarantee, decode_arguments
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of the schedule.", show_default=False)]
+# The explanation of each reason for which firings are skipped
 SKIPPED = {
     "misfire": "the cluster could not fire them in time",
     "overlap": "the previous run had not finished",
@@ -247,6 +252,7 @@ def _when(view: ScheduleView) -> str:
 
 
 def _next(view: ScheduleView) -> str:
+    """Return the next fire time, or why there is none."""
     if view.is_paused:
         return "paused"
     if view.error:
@@ -255,13 +261,16 @@ def _next(view: ScheduleView) -> str:
 
 
 def _skipped(view: ScheduleView) -> str:
+    """Describe the last period in which firings were skipped, or return "" if there is none."""
     if not view.skipped:
         return ""
+    # The end is exclusive, so a period of one millisecond is a single fire time.
     until = f" until {local_time(view.skipped_before_ms)}" if view.skipped_before_ms > view.skipped_from_ms + 1 else ""
     return f"{local_time(view.skipped_from_ms)}{until}: {SKIPPED.get(view.skipped, view.skipped)}"
 
 
 def _arguments(view: ScheduleView) -> Sequence[Any] | dict[str, Any]:
+    """Decode the arguments for display: a list, a dictionary, or a list that ends in the keyword arguments."""
     args, kwargs = decode_arguments(view.arguments)
     return [*args, kwargs] if args and kwargs else args or kwargs or []
 

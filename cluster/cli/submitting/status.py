@@ -1,4 +1,9 @@
-"""`quorate status`: shows the state of tasks, or the health of the cluster."""
+"""`quorate status`: shows the state of tasks, or the health of the cluster.
+
+A *key* is a task's integer ID. A *claim* is a node's right to run a task. It belongs to the node's *session*, a
+numbered period that ends when the node stops or its lease expires. A task is *in doubt* if it may or may not have had
+its effect, and waits for an operator's decision.
+"""
 
 from __future__ import annotations
 
@@ -89,6 +94,7 @@ def _details(task: TaskStatus) -> str:
 
 
 def _due_text(task: TaskStatus) -> str:
+    """Say when a task is due, and whether it then runs immediately or joins the end of the queue."""
     action = "runs" if task.when_due == WhenDue.RUN else "is queued again"
     return f"{action} at {local_time(task.due_ms)}"
 

@@ -3,6 +3,9 @@
 Each record of the file is {"handler": "name", "args": [...] or {...}}, optionally with options of `Client.submit` such
 as "priority", "unique" or "delay_s". The handler may be omitted if NAME is given. The whole file is validated before
 anything is sent. `task_file.py` lists the fields and explains how an interrupted submit is resumed.
+
+A *key* is a task's integer ID. A *unique value* is the idempotency key given as `unique=`. A submit is *bound* if its
+unique value already belonged to a task, so that it is a duplicate.
 """
 
 from __future__ import annotations
@@ -124,7 +127,7 @@ def submit(
         with client_for(api, directory, keys_block=1) as client:
             (answer,) = client.submit_tasks([replace(task, key=key)])
         if answer.error is not None:
-            raise error_of(answer, "--key ")
+            raise error_of(answer, retry_hint="--key ")
     if json_output:
         print_json({"key": answer.key, "handler": name, "was_bound": answer.was_bound})
     else:
@@ -137,6 +140,7 @@ def submit(
 
 
 def _refuse_with_file(options: Mapping[str, object]) -> None:
+    """Raise `SettingsError` if a single task's option was given with --file. A truthy value means it was given."""
     for option, is_set in options.items():
         if is_set:
             raise SettingsError(f"{option} and --file were both given: set the option on each task in the file")
@@ -152,6 +156,7 @@ def _submit_file(client: Client, tasks: TaskFile) -> Totals:
 
 
 def _report(totals: Totals, tasks: TaskFile, *, json_output: bool) -> None:
+    """Print the totals of a file, and exit with an error if some of its tasks were refused."""
     if json_output:
         print_json(
             {

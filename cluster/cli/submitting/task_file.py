@@ -4,6 +4,10 @@ A journal, `tasks.jsonl.quorate`, is kept next to `tasks.jsonl`. It starts with 
 "drawn" record with its reserved keys, synced before the batch is sent, and an "acknowledged" record afterward. An
 interrupted batch is sent again with the same keys, so it creates the same tasks. If a line's `unique` value was already
 taken, the "acknowledged" record holds the key of the existing task.
+
+A *key* is a task's integer ID, and submits with the same key are one task. `unique` is an idempotency key; a line is
+*bound* if its value was taken. Tasks that share an *order key* run in submit order, so once one of them is refused, the
+later ones are refused too. The journal identifies a batch by the index of its first task.
 """
 
 from __future__ import annotations
@@ -70,7 +74,15 @@ def _state_path(path: Path) -> Path:
 
 
 class TaskFile:
-    """A file of tasks, validated on creation. Raises `Refused` for the first invalid line, or `SettingsError`."""
+    """A file of tasks, validated on creation. Raises `Refused` for the first invalid line, or `SettingsError`.
+
+    Use it as a context manager, which opens the journal, around `submit_rest`.
+
+    Attributes:
+        state_path: The path of the journal.
+        unit: What the records are numbered by in messages: "line", or "item" for a JSON array.
+        count: The number of tasks in the file.
+    """
 
     def __init__(self, path: Path, *, default_handler: str | None = None) -> None:
         self.state_path = _state_path(path)
@@ -87,7 +99,7 @@ class TaskFile:
         self.count = len(self._tasks)
         self._reserved_keys: dict[int, list[int]] = {}  # by the index of the batch's first task
         self._acknowledged: set[int] = set()
-        self._refused: list[tuple[int, str]] = []  # by earlier runs
+        self._refused: list[tuple[int, str]] = []  # the lines that earlier runs had refused, with their errors
         self._load()
 
     @property
@@ -113,6 +125,7 @@ class TaskFile:
         self.totals.resumed = self.acknowledged - len(self._refused)
         self._note_refused(self._refused)
         refused_lines = {number for number, _ in self._refused}
+        # The order keys that have a refused task. "" means no order key.
         failed_orders = {task.order_key for number, task in self._tasks if number in refused_lines} - {""}
         for start in range(0, self.count, BATCH_TASKS):
             if start in self._acknowledged:
@@ -123,14 +136,15 @@ class TaskFile:
                 keys = client.reserve(len(batch))
                 self._write({"drawn": start, "keys": keys})
             tasks = [replace(task, key=key) for (_, task), key in zip(batch, keys, strict=True)]
+            # Tasks with a failed order key are not sent. Merge their refusals with the cluster's answers, in order.
             sent = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_orders]))
             answers = [
                 behind_failure(task.key, "invalid") if task.order_key in failed_orders else next(sent) for task in tasks
             ]
             failed_orders |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}
             numbers = [number for number, _ in batch]
-            exceptions = self._count(list(zip(numbers, answers, strict=True)))
-            self._write({"acknowledged": start} | {name: lines for name, lines in exceptions.items() if lines})
+            unusual_lines = self._count(list(zip(numbers, answers, strict=True)))
+            self._write({"acknowledged": start} | {name: lines for name, lines in unusual_lines.items() if lines})
             yield len(batch)
 
     def _count(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
@@ -158,6 +172,7 @@ class TaskFile:
         return task_from_json(record, where, 'add a "handler" field, or give NAME on the command line')
 
     def _load(self) -> None:
+        """Restore the progress of earlier runs from the journal, and remove a truncated last record."""
         if not self.state_path.exists():
             return
         lines = self.state_path.read_text(encoding="utf-8").split("\n")

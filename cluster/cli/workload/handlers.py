@@ -1,4 +1,8 @@
-"""`quorate handlers`: lists, reloads, disables and renames handlers, and shows tasks whose handler is missing."""
+"""`quorate handlers`: lists, reloads, disables and renames handlers, and shows tasks whose handler is missing.
+
+A *handler* is a function that runs tasks. A *source* is a place from which a node loads handlers, such as Python
+modules, a plugin or a jar.
+"""
 
 from __future__ import annotations
 
@@ -104,6 +108,7 @@ def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = 
 
     The rename applies to queued and future tasks, once no node has OLD.
     """
+    # The answer's `waiting` lists the queued tasks of each handler that no node has.
     count = {one.handler: one.tasks for one in client.rename_handler(old, new, who=who).waiting}.get(old, 0)
     if old in {handler for view in client.handlers() for source in view.sources for handler in source.handlers}:
         echo(f"{old} will be renamed to {new} once no node has {old}; until then its tasks run unchanged")
@@ -135,6 +140,7 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
         for source in view.sources:
             table.add_row(view.node, source.name, source.version, source.state, ", ".join(source.handlers), source.why)
     print_table(table)
+    # `waiting` covers the whole cluster. Prefer a node that has finished counting (`is_all_waiting`).
     best = max(views, key=lambda view: view.is_all_waiting)
     for queue in best.waiting:
         echo(

@@ -1,4 +1,8 @@
-"""`quorate limit`, `pause`, `resume` and `purge`: cluster-wide runtime controls, recorded with author and time."""
+"""`quorate limit`, `pause`, `resume` and `purge`: cluster-wide runtime controls, recorded with author and time.
+
+A *subject* is the text that names what a control applies to, such as `handler:send_mail`. A *lane* is one of four
+classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ def list_limits(client: Client, json_output: JsonOption = False) -> None:
     if json_output:
         print_json(asdict(view))
         return
-    in_force = [*view.numbers, *view.paused, *view.purged]
+    in_force = [*view.numbers, *view.paused, *view.purged]  # `numbers` are the numeric limits
     print_table(_table("active", in_force) if in_force else Table(title="no active limits, pauses or purges"))
     if view.history:
         print_table(_table("recent changes", view.history[-HISTORY_SHOWN:]))
@@ -73,12 +77,9 @@ def set_limit(
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)
-    _print_result(
-        view,
-        f"{subject} is set to {number}"
-        + ("" if subject.startswith(("total:", "rate:", "tenant:")) else " on every node"),
-        json_output,
-    )
+    is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:"))
+    scope = "" if is_cluster_wide else " on every node"
+    _print_result(view, f"{subject} is set to {number}" + scope, json_output)
 
 
 @limit.command()
@@ -149,6 +150,7 @@ def _limit_value(subject: str, text: str) -> int:
 
 
 def _warn_if_unknown(client: Client, subject: str) -> None:
+    """Warn if the subject names a handler that no node has."""
     kind, _, name = subject.partition(":")
     if kind in ("handler", "total", "rate", "tenant"):
         warn_if_unknown(client, name)

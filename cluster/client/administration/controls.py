@@ -1,4 +1,12 @@
-"""The methods of `Client` for handlers, unique values, limits and pauses."""
+"""The methods of `Client` for handlers, unique values, limits and pauses.
+
+A *handler* is a function that runs tasks. A *source* is a place from which a node loads handlers, such as Python
+modules, a plugin or a jar. A *unique value* is the idempotency key given as `unique=`. A *lane* is one of four classes
+of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
+
+`self._conversation` describes each call as *steps*, a generator of requests and pauses, and `self._run` executes them.
+`ask` returns the first answer from any node, and `ask_each` the answers of all nodes that respond.
+"""
 
 from __future__ import annotations
 

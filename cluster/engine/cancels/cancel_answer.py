@@ -1,12 +1,19 @@
 """Decides the answer to a cancellation, once all nodes have acknowledged it or the wait has timed out.
 
-The answer depends on the task's state:
+A cancellation is first recorded as a numbered change in the *ledger*, the state that Raft replicates. Each node then
+acknowledges it and reports whether it had *started* the task. A node that has not acknowledged is *silent*.
+
+A *key* is a task's integer ID. A task is *marked* once the ledger has its final outcome. A *claim* is a node's right to
+run a task. It belongs to the node's *session*, a numbered period that ends when the node stops or its lease expires. A
+*standing* claim is one that is still held, or is *in doubt*: its run may or may not have had its effect.
+
+In this module, `started` maps a key to the session that had started the task. The answer depends on the task's state:
 
     marked as cancelled      -> cancelled, naming the node if the task had started; unsure while a node is silent
     marked otherwise         -> too late
     started, session open    -> running: that node stops the task, and no other node marks it
     claimed, session open    -> running
-    in doubt                 -> in doubt: an operator decides, and a retry is dropped
+    in doubt                 -> in doubt: an operator decides; if the decision is to retry, the task does not run
     claimed, session closed  -> unsure: the node that takes the task over cancels it
     else, all acknowledged   -> the task may be marked as cancelled
     else, some nodes silent  -> unsure: one of those nodes may be running it
@@ -57,9 +64,12 @@ def may_be_marked(facts: LedgerFacts, started: Mapping[int, int], session_info: 
     if facts.outcome is not None or facts.key >= facts.high_water:
         return False
     if facts.claim is not None and (facts.claim.standing() or facts.key in started):
-        return False  # the next claim cancels the task, after its check if it has one
+        return False  # the next node to claim the task cancels it, after checking for its effect if it can
     session = started.get(facts.key)
-    return session is None or not session_info(session)[1]
+    if session is None:
+        return True
+    _, is_open = session_info(session)
+    return not is_open
 
 
 def decide_answer(

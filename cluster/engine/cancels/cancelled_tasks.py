@@ -1,9 +1,15 @@
 """Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation.
 
-Queued tasks are withdrawn, and running tasks are interrupted. The node acknowledges a change once each of its keys is
-no longer in flight here or is known to keep running: a task that has not stopped within `STOP_WAIT_S` is reported as
-started. A key stays in flight until its mark is committed, so no other node marks a task as cancelled that has just
-succeeded.
+Cancellations are numbered *changes* to a table in the *ledger*, the state that Raft replicates. The table's `unwanted`
+has the pending requests by *key* (task ID). Every node must acknowledge a change before its tasks are *marked* as
+cancelled, that is, before the ledger records that outcome.
+
+A task is *in flight* from when it is handed to this node until its mark is committed. So no other node can mark a task
+as cancelled that has just succeeded here.
+
+The *executor*, which runs this node's workers, withdraws queued tasks and interrupts running ones. The node
+acknowledges a change once each of its keys is either no longer in flight, or has not stopped within `STOP_WAIT_S` and
+is reported as started.
 """
 
 from __future__ import annotations
@@ -36,7 +42,10 @@ class CancelReport(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class _CancelledTask:
-    """A cancelled task in flight. It counts as started if it is still in flight at `until`."""
+    """A cancelled task in flight. It counts as started if it is still in flight at the time `until`.
+
+    `is_reported` means that its fate is known, so that it no longer holds back the acknowledgment.
+    """
 
     request: CancelRequest
     until: float
@@ -48,9 +57,9 @@ class CancelledTasks:
     """The cancelled tasks of one node, bounded by its tasks in flight. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._number = 0
+        self._number = 0  # the newest change that `update` has seen
         self._keys: dict[int, _CancelledTask] = {}
-        self._started: dict[int, None] = {}  # not reported yet
+        self._started: dict[int, None] = {}  # an ordered set of the started keys that the ledger does not have yet
 
     def __contains__(self, key: int) -> bool:
         """Return whether the task was in flight when it was cancelled, and still is."""
@@ -78,7 +87,8 @@ class CancelledTasks:
         return interrupts
 
     def report(self) -> CancelReport:
-        """Return the report that may be proposed now. It stays the same until the state changes."""
+        """Return the report to propose to the ledger. It stays the same until the state changes."""
+        # Acknowledge only the changes before the oldest one that still has an undecided task.
         open_numbers = [task.request.number for task in self._keys.values() if not task.is_reported]
         number = min(open_numbers) - 1 if open_numbers else self._number
         if len(self._started) > KEYS_MAX:  # acknowledge nothing until all started keys are reported
@@ -91,13 +101,15 @@ class CancelledTasks:
             self._started.pop(key, None)
 
     def renewed(self) -> None:
-        """Report the started tasks again, because the node has a new session."""
+        """Report the started tasks again after the node has registered in the ledger under a new session."""
         self._started.update((key, None) for key, task in self._keys.items() if task.is_reported)
 
     def _withdraw(
         self, key: int, is_in_executor: bool, request: CancelRequest, interrupts: Interrupts, now: float
     ) -> None:
+        """Start tracking a cancelled task, and add it to `interrupts` if the executor has it."""
         before = self._keys.get(key)
+        # A repeated request matters only if it newly asks to kill the task.
         if before is not None and (before.request.is_forced or not request.is_forced):
             return
         has_started = before is not None and before.has_started
@@ -106,6 +118,7 @@ class CancelledTasks:
             (interrupts.kill if request.is_forced else interrupts.interrupt).append(key)
 
     def _settle(self, in_flight: Mapping[int, bool], now: float) -> None:
+        """Decide the fate of each task that is no longer in flight, or whose time to stop has run out."""
         for key, task in list(self._keys.items()):
             if key not in in_flight:
                 del self._keys[key]

@@ -1,6 +1,9 @@
 """Moves delayed tasks from tier to tier, and dispatches them when they are due.
 
-A *tier* is a Kafka topic in which every record waits equally long (`values/log/delay_tiers.py`).
+A *tier* is a Kafka topic in which every record waits equally long: 15 s, one minute, four minutes and so on. A task
+passes through ever shorter tiers, and spends its last seconds in an in-memory heap. Tasks with a delay under 15 s are
+written to the `near` topic, which has no wait. `DelayFlow` does no I/O: it returns instructions (`Pause`, `Resume`,
+`Move` and `RunHere`), and its caller reports their results.
 
     read from a tier -> its wait is not over -> Pause the partition until then
                      -> due in 15 s or more  -> Move to the next tier
@@ -9,9 +12,14 @@ A *tier* is a Kafka topic in which every record waits equally long (`values/log/
     heap -> due -> RunHere, for short tasks that run when due -> `ran`, or `requeue`
                 -> Move to the task topic, for all others     -> `moves_acked`
 
-An offset completes only when Kafka has acknowledged the moved record, or the task has run and is marked. The next owner
-therefore reads again whatever was interrupted. Duplicates have the same key and attempt, and are detected where they
-run. Tasks that are already executed (usually cancelled), and records that an operator has replaced, are dropped.
+An offset *completes*, and may be committed, only when Kafka has acknowledged the moved record, or the task has run and
+is *marked* as executed in the *ledger*, the state that Raft replicates. The next node to own the partition therefore
+reads again whatever was interrupted. Duplicates have the same *key* (task ID) and attempt, and are detected where they
+run. Tasks that are already executed (usually cancelled) are dropped, and so are records that an operator has replaced
+with one that is due now.
+
+A *queue* is the tasks with the same handler, priority, tenant and similar properties. A node owns the partitions with
+the same `number` in all tiers together.
 
 Memory is bounded for the heap and for unacknowledged moves. At either bound, and when its first record must still wait,
 a partition *sleeps*: it is paused, and the records that were read ahead are read again when it resumes.
@@ -58,7 +66,7 @@ class Routes:
         tasks: The task topic.
         queue: Returns the queue of a task, or raises `RecordError` if the record contains no task.
         tier: Returns the topic of the tier with this wait.
-        room: Returns how many of this many due tasks of a queue may be offered to this node.
+        room: Given a queue and a number of due tasks, returns how many of them may be offered to this node.
         dead: Returns the topic and the value for an unreadable record, given the reason and its bytes.
     """
 
@@ -76,6 +84,8 @@ class _Partition:
     Attributes:
         wait_s: The tier's wait, or None for the `near` topic.
         since_ms: When the partition was assigned.
+        is_leaving: Whether it is being handed over to another node.
+        window: The offsets that were read, and which of them have completed.
         next: The offset that is expected next.
         wakes_ms: When to resume the partition, if it is paused.
     """
@@ -94,15 +104,19 @@ class _Partition:
 
 
 class _Waiting(NamedTuple):
+    """An entry of the heap: the Kafka record, and its decoded value."""
+
     record: MovingRecord
     delayed: Delayed
 
 
 class DelayFlow:
-    """The state of the owned tier partitions.
+    """The state of the tier partitions that this node owns.
 
-    `executed(keys)` returns whether each key has been executed, and `is_confirmed(value)` whether the ledger has a
-    confirmed binding of a value.
+    `executed(keys)` returns whether each key has been executed. When an operator replaces a record, the ledger stores a
+    text that identifies the record, and `is_confirmed(text)` returns whether it has such an entry.
+
+    In `counters`, "fired" counts the tasks that became due, and "climbed" those that moved to another tier.
     """
 
     def __init__(
@@ -126,6 +140,7 @@ class DelayFlow:
 
     @property
     def moving(self) -> int:
+        """The number of moved records that Kafka has not acknowledged."""
         return self._moving
 
     def tier_partitions(self) -> list[TierPartition]:
@@ -147,6 +162,7 @@ class DelayFlow:
     def assigned(
         self, tier_partition: TierPartition, wait_s: int | None, now_ms: int, *, is_clean: bool = False
     ) -> None:
+        """Start tracking a partition that this node now owns. `wait_s` and `is_clean` are as in `_Partition`."""
         self._partitions[tier_partition] = _Partition(wait_s, now_ms, is_clean)
 
     def leave(self, number: int) -> None:
@@ -159,8 +175,8 @@ class DelayFlow:
     def truncated(self, tier_partition: TierPartition, fresh: TierPartition, now_ms: int) -> None:
         """Handle a truncated log, in which new records reuse the offsets of lost ones.
 
-        New records belong to the assignment `fresh`. Records that were already read still fire, even if Kafka has lost
-        them.
+        `fresh` is the same Kafka partition under a new assignment number, and receives the new records. Records that
+        were already read still fire, even if Kafka has lost them.
         """
         former = self._partitions[tier_partition]
         former.is_truncated, former.wakes_ms, former.resumed_ms = True, None, None
@@ -169,7 +185,9 @@ class DelayFlow:
 
     def revoked(self, tier_partition: TierPartition) -> None:
         """Forget a partition and its waiting tasks. The next owner reads them again."""
-        gone = [each for each in self._partitions if each[:2] == tier_partition[:2]]
+        # After a truncation, the same Kafka partition is present under more than one assignment.
+        topic, number = tier_partition.topic, tier_partition.partition
+        gone = [each for each in self._partitions if each.topic == topic and each.partition == number]
         for each in gone:
             del self._partitions[each]
         if gone:
@@ -180,20 +198,21 @@ class DelayFlow:
         partition = self._partitions.get(tier_partition)
         if partition is None or partition.is_leaving or partition.wakes_ms is not None:
             return []  # records that arrive during a pause are read again later
-        records: list[tuple[MovingRecord, Delayed]] = []
+        to_next_tier: list[tuple[MovingRecord, Delayed]] = []
         out: list[Instruction] = []
         for raw in batch:
             expected = partition.next
             if expected is not None and raw.offset < expected:
                 continue
             if expected is not None and raw.offset > expected and partition.gap != (expected, raw.offset):
-                # A record fetched before a seek must not cause others to be skipped. A gap that recurs is real.
+                # This record may have been fetched before a seek, so seek back to avoid skipping others. If the same
+                # gap appears again, the offsets really are missing and the record is accepted.
                 partition.gap = expected, raw.offset
                 out.append(Resume(tier_partition=tier_partition, offset=expected))
                 break
             record = MovingRecord(tier_partition, raw.offset, raw.key or b"", raw.value or b"")
             delayed = _decoded(record)
-            wakes_ms = self._wakes_ms(partition, raw, delayed, len(records), now_ms)
+            wakes_ms = self._wakes_ms(partition, raw, delayed, len(to_next_tier), now_ms)
             if wakes_ms is not None:
                 partition.next, partition.wakes_ms, partition.resumed_ms = raw.offset, wakes_ms, None
                 out.append(Pause(tier_partition=tier_partition))
@@ -203,40 +222,44 @@ class DelayFlow:
             if isinstance(delayed, RecordError):
                 out.append(self._dead(record, delayed))
             elif delayed.due_ms - now_ms >= NEAR_S * 1000:
-                records.append((record, delayed))
+                to_next_tier.append((record, delayed))
             else:
                 out += self._add_to_heap(record, delayed)
-        return [*out, *self._move_to_next_tier(records, now_ms)]
+        return [*out, *self._move_to_next_tier(to_next_tier, now_ms)]
 
     def tick(self, now_ms: int) -> list[Instruction]:
         """Fire the due tasks, and resume the partitions whose pause is over."""
         out = self._fire(self._heap.pop(now_ms, max(0, MOVES_MAX - self._moving)))
-        for tier_partition in [
+        # Forget the truncated assignments whose offsets have all completed.
+        drained = [
             tier_partition
             for tier_partition, each in self._partitions.items()
             if each.is_truncated and not len(each.window)
-        ]:
+        ]
+        for tier_partition in drained:
             del self._partitions[tier_partition]
         for tier_partition, partition in self._partitions.items():
             if partition.wakes_ms is not None and partition.wakes_ms <= now_ms:
-                if self._has_capacity(partition, 0):
+                if self._has_capacity(partition, pending_moves=0):
                     partition.wakes_ms, partition.resumed_ms = None, now_ms
                     assert partition.next is not None
                     out.append(Resume(tier_partition=tier_partition, offset=partition.next))
                 else:
                     partition.wakes_ms = now_ms + CAPACITY_POLL_MS
             elif partition.resumed_ms is not None and partition.resumed_ms + RESUME_REPEAT_MS <= now_ms:
-                partition.resumed_ms = now_ms
+                partition.resumed_ms = now_ms  # no record has arrived since the resume, so repeat the seek
                 assert partition.next is not None
                 out.append(Resume(tier_partition=tier_partition, offset=partition.next))
         return out
 
     def _fire(self, due: Sequence[_Waiting]) -> list[Instruction]:
+        """Dispatch due tasks: run as many on this node as it accepts, and move the others to the task topic."""
         needed = self._still_needed([(waiting.record, waiting.delayed) for waiting in due])
         self.counters["fired"] += len(needed)
         groups: dict[tuple[QueueId, bool], list[MovingRecord]] = {}
         for record, delayed in needed:
             partition = self._partitions[record.tier_partition]
+            # A previous owner that died may have started the tasks that were due before this node took over.
             is_taken_over = not partition.is_clean and delayed.due_ms <= partition.since_ms + CLOCK_SKEW_MS
             group = self._routes.queue(delayed), is_taken_over
             groups.setdefault(group, []).append(record._replace(value=delayed.value))
@@ -254,7 +277,7 @@ class DelayFlow:
             self._complete(record)
 
     def requeue(self, queue: QueueId, records: Sequence[MovingRecord]) -> list[Move]:
-        """Move due tasks, whose values are envelopes, to the task topic."""
+        """Move due tasks to the task topic. Their values must be the encoded tasks, as in `RunHere`."""
         header = header_of(queue)
         return self._moves((self._routes.tasks, record._replace(value=header + record.value)) for record in records)
 
@@ -282,13 +305,16 @@ class DelayFlow:
         return [(tier_partition, offset) for tier_partition, offset in found if offset is not None]
 
     def committed(self, tier_partition: TierPartition, offset: int) -> None:
-        """Record that the shell has taken over the commit of this offset."""
+        """Record that the caller has passed this offset to the Kafka consumer for committing."""
         partition = self._partitions.get(tier_partition)
         if partition is not None:
             partition.window.committed = offset
 
     def _add_to_heap(self, record: MovingRecord, delayed: Delayed) -> list[Move]:
-        """Put the task into the heap. An unreadable task is dead-lettered only here, since a newer node may read it."""
+        """Put the task into the heap, or return a move to the dead-letter topic if the task is unreadable.
+
+        This is checked only shortly before it is due, because until then a newer node may be able to read it.
+        """
         try:
             self._routes.queue(delayed)
         except RecordError as error:
@@ -337,6 +363,7 @@ class DelayFlow:
         return needed
 
     def _moves(self, records: Iterable[tuple[str, MovingRecord]]) -> list[Move]:
+        """Group (topic, record) pairs into one `Move` per topic, and count them as unacknowledged."""
         by_topic: dict[str, list[MovingRecord]] = {}
         for topic, record in records:
             self._count_move(record, 1)
@@ -344,6 +371,7 @@ class DelayFlow:
         return [Move(topic=topic, records=group) for topic, group in by_topic.items()]
 
     def _dead(self, record: MovingRecord, error: RecordError) -> Move:
+        """Return the move of an unreadable record to the dead-letter topic."""
         self.counters["undecodable"] += 1
         topic, value = self._routes.dead(str(error), record.value)
         self._count_move(record, 1)

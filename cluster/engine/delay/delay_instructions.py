@@ -1,4 +1,10 @@
-"""The records that `DelayFlow` (`delay_flow.py`) handles, and the instructions that it returns to its shell."""
+"""The records that `DelayFlow` (`delay_flow.py`) handles, and the instructions that it returns to its caller.
+
+A delayed task waits in *delay tiers*: Kafka topics in which every record waits equally long. `DelayFlow` decides when a
+record moves on or runs, but does no I/O. Its caller carries out these instructions and reports back through the
+`DelayFlow` methods that they name. An offset is *completed*, and may be committed, once its record has been moved or
+its task has run.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +16,10 @@ from quorate.cluster.values.log.queues import QueueId
 
 
 class TierPartition(NamedTuple):
-    """A partition of a delay tier. `assignment` identifies one period of ownership, which alone completes offsets."""
+    """A partition of a delay tier, during one period in which this node owns it.
+
+    `assignment` identifies that period. A record that was read in one period cannot complete an offset in another.
+    """
 
     topic: str
     partition: int
@@ -50,7 +59,8 @@ class Move:
 class RunHere:
     """Offer these due tasks to this node, then call `ran` or `requeue` for each.
 
-    `is_taken_over` is true if a previous owner may have died while running them.
+    `queue` has their common handler, priority and tenant. `is_taken_over` is true if the partition's previous owner may
+    have died while running them.
     """
 
     queue: QueueId

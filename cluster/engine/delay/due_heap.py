@@ -1,7 +1,8 @@
 """A heap of the tasks that are due soon, bounded in number and bytes.
 
-Each heap item is one integer, `due_ms << 24 | slot`, so it costs 56 bytes and no objects are compared. When the heap is
-full, the caller stops reading. The remaining tasks stay in Kafka and are only late.
+The entries are stored in a list, and a *slot* is an index into it. Each heap item is one integer, `due_ms << 24 |
+slot`, so it costs 56 bytes and no objects are compared. When the heap is full, the caller stops reading delayed tasks
+from Kafka. Those tasks run late, but are not lost.
 """
 
 from __future__ import annotations
@@ -25,8 +26,8 @@ class DueHeap(Generic[T]):
         assert 0 < tasks_max <= _SLOTS, "a slot must fit its bits"
         self._tasks_max, self._bytes_max = tasks_max, bytes_max
         self._heap: list[int] = []
-        self._entries: list[tuple[T, int] | None] = []  # by slot
-        self._free: list[int] = []
+        self._entries: list[tuple[T, int] | None] = []  # by slot: the entry and its size, or None if it is free
+        self._free: list[int] = []  # slots to reuse
         self.held_bytes = 0
 
     def __len__(self) -> int:
@@ -56,7 +57,7 @@ class DueHeap(Generic[T]):
     def pop(self, now_ms: int, count_max: int) -> list[T]:
         """Remove and return up to `count_max` due entries, earliest first."""
         found: list[T] = []
-        end = (now_ms + 1) << SLOT_BITS
+        end = (now_ms + 1) << SLOT_BITS  # the smallest item that is not due yet
         while self._heap and self._heap[0] < end and len(found) < count_max:
             found.append(self._release(heappop(self._heap) & (_SLOTS - 1)))
         return found
@@ -64,21 +65,24 @@ class DueHeap(Generic[T]):
     def drop(self, is_gone: Callable[[T], bool]) -> None:
         """Remove the entries for which `is_gone` returns true."""
         kept: list[int] = []
-        for number in self._heap:
-            slot = number & (_SLOTS - 1)
+        for item in self._heap:
+            slot = item & (_SLOTS - 1)
             held = self._entries[slot]
             assert held is not None
-            if is_gone(held[0]):
+            entry, _ = held
+            if is_gone(entry):
                 self._release(slot)
             else:
-                kept.append(number)
+                kept.append(item)
         heapify(kept)
         self._heap = kept
 
     def _release(self, slot: int) -> T:
+        """Free a slot and return its entry."""
         held = self._entries[slot]
         assert held is not None
         self._entries[slot] = None
         self._free.append(slot)
-        self.held_bytes -= held[1]
-        return held[0]
+        entry, size_bytes = held
+        self.held_bytes -= size_bytes
+        return entry

@@ -1,8 +1,13 @@
 """Tracks due tasks that run on this node while their records are still on a delay tier.
 
-A tier's partition holds the tasks of all handlers, so one slow task must not hold back its committed offset for long.
-Tasks of one queue that start within a few seconds form a batch, which a `RecordPlace` identifies. After ten seconds, or
-in a handover, the batch is *given up*: its running tasks are claimed, and their records then move to the task topic.
+A *delay tier* is a Kafka topic in which delayed tasks wait. A short task that becomes due runs directly from there, and
+its record is *open* until the run ends. A tier's partition holds the tasks of all handlers, so one slow task must not
+hold back its committed offset for long.
+
+Tasks of one *queue* (the same handler, priority and tenant) that start within a few seconds form a *batch*, whose ID is
+a `RecordPlace`. After ten seconds, or when the partition is handed over to another node, the batch is *given up*. The
+caller then *claims* its running tasks through Raft, so that no other node starts them, and moves their records to the
+task topic.
 """
 
 from __future__ import annotations
@@ -20,6 +25,8 @@ GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the batch
 
 @dataclass(slots=True)
 class _Batch:
+    """The open records of one batch. `since` is when its first task started."""
+
     tier_partition: TierPartition
     since: float
     open: dict[int, MovingRecord] = field(default_factory=dict)  # by offset
@@ -31,6 +38,7 @@ class DueRuns:
 
     def __init__(self) -> None:
         self._batches: dict[RecordPlace, _Batch] = {}
+        # The batch that further tasks of a queue and partition join
         self._newest: dict[tuple[QueueId, TierPartition], RecordPlace] = {}
         self._batch_count = self._open = 0
 
@@ -47,6 +55,7 @@ class DueRuns:
         place = self._newest.get((queue, tier_partition))
         if place is None or now >= self._batches[place].since + SHARED_S:
             self._batch_count += 1
+            # The running count of batches makes the ID unique.
             place = RecordPlace(queue, tier_partition.topic, tier_partition.partition, self._batch_count, Source.TIER)
             self._newest[queue, tier_partition], self._batches[place] = place, _Batch(tier_partition, now)
         self._batches[place].open.update((record.offset, record) for record in records)
@@ -61,7 +70,10 @@ class DueRuns:
         return ended
 
     def give_up(self, now: float, leaving: Collection[int] = ()) -> list[RecordPlace]:
-        """Return, once each, the batches with open records that are old or have a partition number in `leaving`."""
+        """Give up the batches that are old or whose partition number is in `leaving`.
+
+        Return those that have open records and were not given up before. Those without open records are forgotten.
+        """
         given_up = []
         for place, batch in list(self._batches.items()):
             if now >= batch.since + GIVEN_UP_AFTER_S or place.partition in leaving:
@@ -83,7 +95,7 @@ class DueRuns:
 
     def drop(self, number: int) -> list[RecordPlace]:
         """Forget a lost partition number. Return its batches with open records that were not given up before."""
-        given_up = self.give_up(float("-inf"), [number])
+        given_up = self.give_up(now=float("-inf"), leaving=[number])  # at this time, no batch counts as old
         for place in [place for place in self._batches if place.partition == number]:
             self._forget(place)
         return given_up

@@ -1,7 +1,9 @@
-"""An index of the keys on the delay tiers, which a node builds as it searches them for queries.
+"""Finds the Kafka offsets of delayed tasks by *key* (task ID), for queries about those tasks.
 
-Each partition is scanned once, in *chunks*. Only a bitmap of each chunk's keys is kept, at about two bytes per key. A
-later lookup rereads the chunk that contains the key. Chunks of completed records are dropped at the next query.
+Delayed tasks wait in Kafka topics, the *delay tiers*. A node scans each partition once, when a query needs it, and
+divides it into *chunks* of consecutive offsets. Only a bitmap of each chunk's keys is kept, at about two bytes per key.
+A later lookup rereads the chunk that contains the key. Chunks whose records have all left the tier are dropped at the
+next query.
 """
 
 from __future__ import annotations
@@ -20,6 +22,8 @@ NEAR_RECORDS = 20_000  # reading through a gap of this size is faster than seeki
 
 @dataclass(slots=True)
 class _Chunk:
+    """The keys of the records at the offsets `[first, stop)`."""
+
     first: int
     stop: int
     keys: BitMap64

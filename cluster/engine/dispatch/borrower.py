@@ -1,7 +1,16 @@
 """Borrows tasks from the nodes that own them, when this node has free workers. `lender.py` is the other side.
 
-It tracks the other nodes' offers, the open requests and the loans in progress. A node asks only for tasks that its
-executor can start, and never lends a borrowed task onward.
+A node *owns* the tasks in its Kafka partitions. A *queue* is the tasks with the same handler, priority, tenant and
+similar properties. The nodes exchange these messages, any of which may be lost:
+
+    Offers   owner -> borrower   how many tasks of each queue are waiting
+    Ask      borrower -> owner   a numbered request for some tasks of one queue
+    Loan     owner -> borrower   the answer: the records that are lent, under the request's number
+    Settle   borrower -> owner   which offsets of a loan are finished, and which are returned unfinished
+    Holding  borrower -> owner   which loans are still in progress
+
+This module does no I/O: it returns the messages to send as `Send`. A node asks only for tasks that it can start, and
+never lends a borrowed task onward.
 """
 
 from __future__ import annotations
@@ -31,7 +40,14 @@ ASKS_PER_PEER_MAX = 4
 
 @dataclass(slots=True)
 class _OpenLoan:
-    """A loan with `open` unsettled records. `reported` says how many of `finished` and `returned` were sent."""
+    """A loan in progress.
+
+    Attributes:
+        peer: The node that lent the records.
+        open: The number of records that are neither finished nor returned.
+        finished, returned: The offsets that were settled in each way.
+        reported: How many entries of `finished` and of `returned` have been sent to the peer.
+    """
 
     peer: str
     open: int
@@ -41,20 +57,22 @@ class _OpenLoan:
 
 
 class Borrower:
-    """What this node may borrow and has borrowed. `first_number` must differ between processes.
+    """The other nodes' offers, and this node's unanswered requests and loans in progress.
+
+    Requests are numbered from `first_number`, which must differ between processes.
 
     Attributes:
         asks: Unanswered requests by number, with their peers and deadlines.
-        woken: Queues that may be asked for now. The caller clears this.
+        woken: An ordered set of the queues that may be asked for now. The caller clears it.
     """
 
     def __init__(self, first_number: int) -> None:
         self.asks: dict[int, tuple[str, Ask, float]] = {}
         self.woken: dict[QueueId, None] = {}
-        self._offers: dict[str, dict[QueueId, int]] = {}
+        self._offers: dict[str, dict[QueueId, int]] = {}  # task counts by peer and queue
         self._offered_at_s: dict[str, float] = {}
         self._loans: dict[int, _OpenLoan] = {}
-        self._unreported: dict[int, None] = {}
+        self._unreported: dict[int, None] = {}  # the numbers of the loans with offsets settled since the last report
         self._numbers = count(first_number)
         self._next_status_s = 0.0
 
@@ -70,6 +88,7 @@ class Borrower:
         return found
 
     def loans(self) -> Collection[int]:
+        """Return the numbers of the loans in progress."""
         return self._loans.keys()
 
     def receive_offers(self, peer: str, offers: Offers, now: float) -> None:
@@ -77,7 +96,10 @@ class Borrower:
         self.woken |= dict.fromkeys(self._offers[peer])
 
     def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
-        """Ask the node with the most tasks of this queue. Return how many were requested, or None if none is offered."""
+        """Request up to `tasks` tasks from the node that offers the most of this queue.
+
+        Return the number requested and the message to send, or None if no node can be asked.
+        """
         busy = Counter(peer for peer, _, _ in self.asks.values())
         offered, peer = max(
             ((offers.get(queue, 0), peer) for peer, offers in self._offers.items() if busy[peer] < ASKS_PER_PEER_MAX),
@@ -91,9 +113,16 @@ class Borrower:
         return ask.tasks, Send(peer, encode_message(ask))
 
     def accept(self, peer: str, loan: Loan) -> tuple[Ask | None, RecordPlace]:
-        """Record an answer. Return its request, or None if it came too late, and the place of its records."""
-        pending = self.asks.get(loan.number)
-        ask = self.asks.pop(loan.number)[1] if pending is not None and pending[0] == peer else None
+        """Record the answer to a request.
+
+        Return the request, or None if the answer came too late, and the `RecordPlace` that identifies the lent records.
+        A late loan is recorded too, so that the caller can return its records.
+        """
+        asked_peer, ask, _ = self.asks.get(loan.number, (None, None, None))
+        if asked_peer == peer:
+            del self.asks[loan.number]
+        else:
+            ask = None
         if ask is not None and peer in self._offers:
             self._offers[peer][ask.queue] = loan.remaining
             self.woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
@@ -103,6 +132,7 @@ class Borrower:
         return ask, RecordPlace(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
 
     def settle(self, place: RecordPlace, offsets: Sequence[int], *, is_finished: bool) -> None:
+        """Record borrowed offsets as finished or returned. `place.assignment` is the loan's number."""
         open_loan = self._loans[place.assignment]
         (open_loan.finished if is_finished else open_loan.returned).extend(offsets)
         open_loan.open -= len(offsets)
@@ -122,8 +152,9 @@ class Borrower:
         messages = []
         for number in self._unreported:
             open_loan = self._loans[number]
-            unreported = open_loan.finished[open_loan.reported[0] :], open_loan.returned[open_loan.reported[1] :]
-            messages.append(Send(open_loan.peer, encode_message(Settle(number, *unreported))))
+            finished_sent, returned_sent = open_loan.reported
+            settle = Settle(number, open_loan.finished[finished_sent:], open_loan.returned[returned_sent:])
+            messages.append(Send(open_loan.peer, encode_message(settle)))
             open_loan.reported = len(open_loan.finished), len(open_loan.returned)
             if not open_loan.open:
                 del self._loans[number]
@@ -133,7 +164,10 @@ class Borrower:
             by_peer: dict[str, list[int]] = {}
             for number, open_loan in self._loans.items():
                 by_peer.setdefault(open_loan.peer, []).append(number)
-                if open_loan.returned:  # if that message was lost, they would wait for the loan's longest task
-                    messages.append(Send(open_loan.peer, encode_message(Settle(number, (), open_loan.returned))))
+                # Repeat the returned offsets. If their first report was lost, those tasks would otherwise wait until
+                # the loan's longest task has finished.
+                if open_loan.returned:
+                    settle = Settle(number, finished=(), returned=open_loan.returned)
+                    messages.append(Send(open_loan.peer, encode_message(settle)))
             messages += [Send(peer, encode_message(Holding(numbers))) for peer, numbers in by_peer.items()]
         return messages

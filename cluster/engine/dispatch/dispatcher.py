@@ -1,5 +1,9 @@
 """Chooses the queue from which the next tasks are taken whenever the executor has free capacity.
 
+A *queue* is the tasks with the same handler, *kind* (a subset of a handler's tasks), priority and tenant. The
+*executor* runs this node's workers, and a *slot* is its capacity to run one task. *Worker time* is charged when tasks
+are taken, at their mean run time.
+
 Among the queues that compete for the same worker slots, the order is:
 
 1. Priority. A lower priority still gets an eighth of the worker time that higher ones use, so it never starves.
@@ -7,7 +11,7 @@ Among the queues that compete for the same worker slots, the order is:
 3. Within that handler, the tenant that has used the least worker time.
 
 A queue that is paused, at a limit or without a handler is skipped and takes nothing from the others. The dispatcher
-does not know where a queue's tasks are. They may be in this node's index or on offer from another node.
+does not know where a queue's tasks are. They may be in this node's partitions or on offer from another node.
 """
 
 from __future__ import annotations
@@ -21,19 +25,24 @@ from quorate.cluster.engine.dispatch.instructions import Slots
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import QUEUES
 
-LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
+LEVELS = {priority: level for level, priority in enumerate(QUEUES)}  # `QUEUES` lists the priorities; 0 is the highest
 LOWER_SHARE = 1 / 8
 QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors are considered again
 
 
 @dataclass(slots=True)
 class _WorkerTime:
-    """Worker time by name, for start-time fair queueing. A name that was idle starts at the clock, without credit."""
+    """The worker time that each handler or tenant has used, by name, for start-time fair queueing.
+
+    `clock_s` is a virtual clock: the start of the most recent charge. A name that was idle resumes from there, so it
+    cannot save up time.
+    """
 
     used_s: dict[str, float] = field(default_factory=dict)
     clock_s: float = 0.0
 
     def start_s(self, name: str) -> float:
+        """Return the virtual time at which the name's next work starts. The lowest goes first."""
         return max(self.used_s.get(name, 0.0), self.clock_s)
 
     def charge(self, name: str, work_s: float) -> None:
@@ -43,7 +52,10 @@ class _WorkerTime:
 
 @dataclass(slots=True, eq=False)
 class _Candidate:
-    """The queues of one handler, kind and priority, as a heap ordered by their tenants' worker time."""
+    """The queues of one handler, kind and priority, as a heap ordered by their tenants' worker time.
+
+    A heap entry is (the tenant's worker time when the entry was written, a tie breaker, the queue).
+    """
 
     example: QueueId  # any one of the queues
     level: int
@@ -52,9 +64,12 @@ class _Candidate:
 
     def first(self) -> QueueId:
         """Return the queue whose tenant has used the least worker time, after updating outdated heap entries."""
-        while (used_s := self.tenants.used_s.get(self.heap[0][2].tenant, 0.0)) > self.heap[0][0]:
-            heapreplace(self.heap, (used_s, *self.heap[0][1:]))
-        return self.heap[0][2]
+        while True:
+            entry_s, tie_breaker, queue = self.heap[0]
+            used_s = self.tenants.used_s.get(queue.tenant, 0.0)
+            if used_s <= entry_s:
+                return queue
+            heapreplace(self.heap, (used_s, tie_breaker, queue))
 
 
 @dataclass(slots=True)
@@ -82,10 +97,11 @@ class Dispatcher:
         return bool(self._queued)
 
     def wake(self, queue: QueueId) -> None:
-        """Consider a queue until it yields no tasks."""
+        """Add a queue that may have tasks. It competes until an attempt to take tasks from it finds none."""
         if queue in self._queued:
             return
         self._queued.add(queue)
+        # `call` is set if the tasks' arguments do not fit some node's version of the handler.
         name = queue.handler, queue.kind, queue.priority, queue.call
         candidate = self._candidates.get(name)
         if candidate is None:
@@ -100,14 +116,20 @@ class Dispatcher:
             tenants.used_s[queue.tenant] += extra_s
 
     def run(self, slots: Slots, may_run: Callable[[QueueId], bool], take: Callable[[QueueId, int], int]) -> None:
-        """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many."""
+        """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many.
+
+        `slots.room` is the number of tasks that the executor accepts now. `slots.group` is equal for tasks that
+        compete for the same slots.
+        """
         groups: dict[tuple[bool, Hashable], list[_Candidate]] = {}
         for candidate in self._candidates.values():
-            handler, kind = candidate.example[:2]
+            handler, kind = candidate.example.handler, candidate.example.kind
             if candidate.heap and slots.room(handler, kind) > 0 and may_run(candidate.example):
                 groups.setdefault((slots.is_long(handler, kind), slots.group(handler, kind)), []).append(candidate)
+        # A group's name starts with whether its tasks are long. Short tasks get the free slots first.
         for name in sorted(groups, key=lambda name: name[0]):
-            group, candidates = self._groups.get(name) or self._groups.setdefault(name, _SlotGroup()), groups[name]
+            group = self._groups.get(name) or self._groups.setdefault(name, _SlotGroup())
+            candidates = groups[name]
             while candidates:
                 candidate = self._choose(group, candidates, slots)
                 if not self._serve(group, candidate, candidates, slots, take):
@@ -117,7 +139,7 @@ class Dispatcher:
         """Forget queues that were emptied elsewhere, and the accounts of handlers and tenants without tasks."""
         self._queued = set(filter(has_tasks, self._queued))
         for candidate in self._candidates.values():
-            candidate.heap = [entry for entry in candidate.heap if entry[2] in self._queued]
+            candidate.heap = [(used_s, tie, queue) for used_s, tie, queue in candidate.heap if queue in self._queued]
             heapify(candidate.heap)
         self._candidates = {name: candidate for name, candidate in self._candidates.items() if candidate.heap}
         active = {(queue.handler, queue.priority, queue.tenant) for queue in self._queued}
@@ -134,17 +156,20 @@ class Dispatcher:
         """Return the best candidate of the highest priority, unless a lower priority has earned the time for a task."""
         if len(candidates) == 1:
             return candidates[0]
+        # By priority level: the lowest rank, and the candidate that has it
         best: dict[int, tuple[tuple[float, float, int], _Candidate]] = {}
         for candidate in candidates:
-            candidate.first()
-            rank = group.handlers[candidate.level].start_s(candidate.example.handler), *candidate.heap[0][:2]
+            candidate.first()  # brings the top of the heap up to date
+            tenant_s, tie_breaker, _ = candidate.heap[0]
+            handler_s = group.handlers[candidate.level].start_s(candidate.example.handler)
+            rank = handler_s, tenant_s, tie_breaker
             if candidate.level not in best or rank < best[candidate.level][0]:
                 best[candidate.level] = rank, candidate
         highest, *lower = (best[level][1] for level in sorted(best))
-        return next(
-            (candidate for candidate in lower if group.owed_s[candidate.level] >= slots.mean_s(*candidate.example[:2])),
-            highest,
-        )
+        for candidate in lower:
+            if group.owed_s[candidate.level] >= slots.mean_s(candidate.example.handler, candidate.example.kind):
+                return candidate
+        return highest
 
     def _serve(
         self,
@@ -160,18 +185,23 @@ class Dispatcher:
         if wanted <= 0:
             return False
         levels = {other.level for other in candidates}
+        # With competitors, take only one quantum of work, but at least one task. A lower priority is also limited to
+        # the time that it has earned.
         if len(candidates) > 1 or len(candidate.heap) > 1:
             quantum_s = QUANTUM_S if candidate.level == min(levels) else min(QUANTUM_S, group.owed_s[candidate.level])
             wanted = min(wanted, max(1, int(quantum_s / mean_s)))
         taken = take(queue, wanted)
         if not taken:
-            self._queued.remove(heappop(candidate.heap)[2])
+            _, _, exhausted_queue = heappop(candidate.heap)
+            self._queued.remove(exhausted_queue)
             return bool(candidate.heap)
         slots.reserve(queue.handler, queue.kind, taken)
+        # Charge the tenant and the handler, and move the queue to its new position in the heap.
         work_s = taken * mean_s
         candidate.tenants.charge(queue.tenant, work_s)
         heapreplace(candidate.heap, (candidate.tenants.start_s(queue.tenant), next(self._tie_breakers), queue))
         group.handlers[candidate.level].charge(queue.handler, work_s)
+        # This priority spends the time that it has earned, and each lower one that is waiting earns a share.
         group.owed_s[candidate.level] = max(0.0, group.owed_s[candidate.level] - work_s)
         for level in levels:
             if level > candidate.level:
