@@ -1,6 +1,6 @@
 """Decides whether and when a failed task is retried, from its handler's policy and its earlier failures.
 
-The node imports no handlers, so it knows an exception only by the class names that the runner reports (`Fault.classes`,
+The node imports no handlers, so it knows an exception only by the class names that the worker reports (`Fault.classes`,
 most specific first). A policy consists of *rules*: a default rule, and one for each exception in `on` or `never`. The
 most specific class that has a rule decides. Each rule counts its own failures, so that worker crashes and an overloaded
 service have separate limits.
@@ -34,7 +34,7 @@ AFTER_MAX_S = 366 * 86_400.0
 RULES_MAX = 50
 NAME_CHARS_MAX = 200
 DEATHS = 3  # attempts that may end in a worker crash, unless the policy has a rule for TaskDied
-OWN = ""  # name of the default rule
+OWN = ""  # name of the default rule, which is the policy's own `max_attempts` and delays
 LATER = "executor.errors.RetryLater"
 LATER_IMMEDIATE_MAX = 10  # after this many `RetryLater` requests, the minimum delay applies
 LATER_DELAY_MIN_S = 1.0
@@ -185,6 +185,7 @@ class Retry:
 
 
 def _rule_name(exception: object) -> str:
+    """Return the name under which a rule for this exception class or class name is stored."""
     if isinstance(exception, type) and issubclass(exception, BaseException):
         return class_names(exception)[0] if class_names(exception) else exception.__name__
     if isinstance(exception, str) and exception:
@@ -264,8 +265,10 @@ def decide(
     """
     if fault.is_final:
         return GiveUp()
+    # The whole batch failed, perhaps because of another task. Retry immediately, in a smaller batch.
     if is_shared(fault) and failures.get(SHARED, 0) < SHARED_MAX:
         return Again(after_s=0.0, rule=SHARED)
+    # The arguments do not match the signature. Wait for a matching version, regardless of the handler's policy.
     if MISFIT in fault.classes[:1]:
         count = failures.get(MISFIT, 0) + 1
         if count >= MISFIT_POLICY.max_attempts:
@@ -276,11 +279,13 @@ def decide(
     name, rule = policy.rule(fault.classes)
     if rule is None:
         return GiveUp(why=f"{name} is never retried")
+    # `after_s` is set only by `RetryLater`. Unless the policy has a rule for it, the request is not a failure.
     if fault.after_s is not None and name == OWN:
         return _decide_retry_later(fault.after_s, failures.get(LATER, 0) + 1)
     count = failures.get(name, 0) + 1
     if count >= rule.max_attempts:
-        return GiveUp(why="" if count == 1 else f"{count} attempts failed" + (f" with {name}" if name else ""))
+        with_exception = f" with {name}" if name else ""
+        return GiveUp(why="" if count == 1 else f"{count} attempts failed" + with_exception)
     if fault.after_s is not None:
         return Again(after_s=min(max(0.0, fault.after_s), AFTER_MAX_S), rule=name)
     return Again(after_s=random() * ceiling_s(rule, count), rule=name)
@@ -296,4 +301,4 @@ def _decide_retry_later(after_s: float, count: int) -> Again | GiveUp:
 
 def ceiling_s(rule: Retry, failures: int) -> float:
     """Return the maximum retry delay after the given number of failures."""
-    return min(rule.cap_s, math.ldexp(rule.base_s, min(failures - 1, 60)))
+    return min(rule.cap_s, math.ldexp(rule.base_s, min(failures - 1, 60)))  # a larger exponent could overflow

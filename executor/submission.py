@@ -1,6 +1,6 @@
 """Resolves a function passed to `Executor.submit` to an importable name, and defines the future for its result.
 
-A function is sent as its module and qualified name, never as code, and the runner imports it. Lambdas, nested functions
+A function is sent as its module and qualified name, never as code, and the worker imports it. Lambdas, nested functions
 and bound methods are therefore rejected. A function in the main script is located by the script's path, as in
 `multiprocessing`.
 """
@@ -25,7 +25,13 @@ SCRIPT_MODULE = "__quorate_main__"  # module name under which a worker process r
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmittedFunction:
-    """The location of a submitted function. `file` is the path of the main script, if the function is in it."""
+    """The location of a submitted function.
+
+    Attributes:
+        name: `module:qualname`, which serves as its handler name.
+        file: The path of the main script, if the function is in it.
+        declaration: Its options, from `@handler` if it has that decorator.
+    """
 
     name: str
     module: str
@@ -66,6 +72,7 @@ def locate(function: Callable[..., Any]) -> SubmittedFunction:
         )
     module, file = _importable(module, qualname)
     name = f"{module}:{qualname}"
+    # A function that was declared with `@handler` keeps its options.
     for known in RunnableHandlers().values():
         if known.function is function:
             return SubmittedFunction(
@@ -133,7 +140,7 @@ class TaskFuture(Future[Any]):
         """
         if outcome.status is Status.CANCELLED:
             super().cancel()
-            self.set_running_or_notify_cancel()
+            self.set_running_or_notify_cancel()  # wakes `concurrent.futures.wait` and `as_completed`
         elif outcome.status is Status.DONE:
             try:
                 value = None if outcome.result is None else decode_value(outcome.result)

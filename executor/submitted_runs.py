@@ -1,6 +1,7 @@
 """Implements `Executor.submit`: runs a function as a task, and passes its outcome to a future.
 
-These tasks get negative `seq` numbers, which tells them apart from the tasks that were passed to `Executor.offer`.
+The executor identifies each task by a `seq` number. These tasks get negative ones, which tells them apart from the
+tasks that were passed to `Executor.offer`.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ class SubmittedRuns:
     """Tracks the runs of submitted functions.
 
     Args:
-        intake: Receives the tasks.
-        handlers: The handlers that runners have loaded.
-        guarantee: The guarantee of handlers that declare none.
+        intake: The queue through which tasks reach the executor's main loop.
+        handlers: The handlers that workers have loaded.
+        guarantee: The delivery guarantee, such as at-least-once, of handlers that declare none.
         add: Registers a function that is not one of those handlers.
         cancel: `Executor.cancel`.
     """
@@ -61,6 +62,7 @@ class SubmittedRuns:
         args: Sequence[object],
         kwargs: Mapping[str, object],
     ) -> TaskFuture:
+        """Queue a call of `function` and return its future. `located` is the result of `locate`."""
         name = self._handler_name(function, located)
         seq = next(self._seqs)
         future = TaskFuture(partial(self._cancel_run, seq))
@@ -80,7 +82,7 @@ class SubmittedRuns:
             return False
 
     def _handler_name(self, function: Callable[..., Any], located: SubmittedFunction) -> str:
-        """Return the function's handler name if runners have loaded it. Otherwise register it under its own name."""
+        """Return the function's handler name if workers have loaded it. Otherwise register it under its own name."""
         if function not in self._functions:
             for name, known in RunnableHandlers().items():
                 if known.function is function and name in self._handlers:
@@ -95,7 +97,7 @@ class SubmittedRuns:
         while self._futures and self._intake.is_open:
             wait([future for future, _ in tuple(self._futures.values())], POLL_S)
 
-    # On the owner thread.
+    # Called by the executor's main loop.
 
     def route_outcomes(self, outcomes: list[Outcome]) -> list[Outcome]:
         """Pass the outcomes of submitted functions to their futures, and return the other outcomes."""
@@ -116,9 +118,9 @@ class SubmittedRuns:
         """Complete the outcome's future, or return its task if that must run again."""
         future, task = self._futures[outcome.seq]
         if self._intake.is_open and self._may_repeat(task):
-            if outcome.status is Status.LOST:
+            if outcome.status is Status.LOST:  # its worker exited for a reason unrelated to this task
                 return task
-            if outcome.fault is not None and is_shared(outcome.fault):
+            if outcome.fault is not None and is_shared(outcome.fault):  # its whole batch failed
                 retry = task._replace(attempt=task.attempt + 1)  # which puts it into a smaller batch
                 self._futures[outcome.seq] = future, retry
                 return retry

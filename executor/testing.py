@@ -15,6 +15,8 @@ def test_the_check_finds_a_payment() -> None:
     testing.run(pay, "order-7", 100, key=7)
     assert testing.check(pay, "order-7", 100, key=7).answer is checks.Answer.DONE
 ```
+
+A *check* is the function of an exactly-once handler that tells whether a task's effect has already happened.
 """
 
 from __future__ import annotations
@@ -181,6 +183,7 @@ def check(
 
 
 def _registered(function: Callable[..., Any]) -> RegisteredHandler:
+    """Return the function's `@handler` registration, or a default one if it has none."""
     for each in registered().values():
         if qualified_name(each.function) == qualified_name(function):
             is_async = inspect.iscoroutinefunction(function)  # a decorator above @handler may change it
@@ -198,8 +201,9 @@ def _registered(function: Callable[..., Any]) -> RegisteredHandler:
 
 @contextmanager
 def _capturing_output(capture: Capture) -> Iterator[None]:
+    """Redirect `sys.stdout`, `sys.stderr` and log records to `capture`."""
     output = Output()
-    output.everywhere = capture
+    output.everywhere = capture  # applies to all threads
     log = TaskLog(output)
     output.install()
     logging.getLogger().addHandler(log)

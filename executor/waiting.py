@@ -1,7 +1,10 @@
-"""Lets a handler lend out its worker slot while it waits for other tasks.
+"""Lets a handler free its worker slot for other work while it waits for other tasks.
 
 Otherwise, waiting handlers could fill all slots and deadlock. `Client.wait` and `result` use this module. It has no
 effect outside a worker.
+
+The worker registers a listener, which tells the node when a wait starts and ends. The node may run one more task in the
+meantime.
 """
 
 from __future__ import annotations

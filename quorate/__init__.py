@@ -146,6 +146,7 @@ def __getattr__(name: str) -> "Any":
     elif name == "checks":
         found = import_module("quorate.executor.checks")
     elif name in __all__:
+        # A generator, so that a package is imported only if the earlier ones do not export the name.
         packages = (import_module(f"quorate.{package}") for package in ("executor", "cluster", "consensus"))
         found = next(getattr(package, name) for package in packages if name in package.__all__)
     else:

@@ -34,8 +34,8 @@ class Refused(QuorateError):
     A client raises it for an unknown handler, invalid arguments or options, an oversized task, or a missing or
     insufficient API token. Correct the request; repeating it unchanged fails again.
 
-    `KeyService` raises the subclass `quorate.consensus.Refused`. That includes `NoQuorum`, which is worth retrying, so
-    catch `NoQuorum` first.
+    `KeyService`, the interface to the replicated ledger, raises the subclass `quorate.consensus.Refused`. That includes
+    `NoQuorum`, which is worth retrying, so catch `NoQuorum` first.
     """
 
     __module__ = _RELEASED_MODULE

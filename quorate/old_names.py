@@ -32,6 +32,8 @@ class OldPackage(ModuleType):
 
 
 class Loader:
+    """Loads an old name: a package becomes an `OldPackage`, and a module becomes an alias of the real module."""
+
     def create_module(self, spec: ModuleSpec) -> ModuleType | None:
         return None if spec.submodule_search_locations is None else OldPackage(spec.name)
 
@@ -54,6 +56,7 @@ class Finder:
 
 
 def find_spec(name: str) -> ModuleSpec | None:
+    """Return a spec that loads an old name from its current location, or `None` if it is not an old name."""
     package, _, rest = name.partition(".")
     if package not in ("cluster", "consensus", "executor"):
         return None

@@ -66,7 +66,7 @@ class Access:
         Raises:
             ExecutorError: A file is unreadable or invalid, or `certificate` is set without `key` and `ca`.
         """
-        context_of(self.ca, self.certificate, self.key)
+        context_of(self.ca, self.certificate, self.key)  # validates the files; gRPC aborts the process on a bad key
         if self.ca is None:
             return None
         return grpc.ssl_channel_credentials(
@@ -142,7 +142,8 @@ def read_token(file: Path | None) -> str | None:
         raise ExecutorError(f"{file} {error}") from None
     if found is None:
         return None
-    token, where = found.strip(), TOKEN_VARIABLE if file is None else str(file)
+    token = found.strip()
+    where = TOKEN_VARIABLE if file is None else str(file)
     if len(token) < TOKEN_CHARS_MIN or not token.isascii() or not token.isprintable():
         raise ExecutorError(
             f"the token in {where} is invalid: it needs at least {TOKEN_CHARS_MIN} printable ASCII characters; "

@@ -1,8 +1,11 @@
 """The gRPC server to which remote workers connect.
 
-Each worker has one streaming call, served by two threads. One writes the messages that the executor's owner thread has
-put into the `WorkerStream`. The other passes the worker's messages to the owner thread, and blocks if that thread falls
-behind, so that gRPC applies backpressure. This module only carries messages.
+This module only carries messages. They are produced and handled by the *owner thread*, the executor's main loop, which
+other threads reach through an `OwnerThreadPortal`.
+
+Each worker has one streaming call, served by two threads. One writes the messages that the owner thread has put into
+the `WorkerStream`. The other passes the worker's messages to the owner thread, and blocks if that thread falls behind,
+so that gRPC applies backpressure.
 """
 
 from __future__ import annotations
@@ -87,6 +90,7 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
         self._portal, self._access = portal, access
 
     def Work(self, messages: Iterator[pb.FromWorker], context: grpc.ServicerContext) -> Iterator[pb.ToWorker]:
+        """Serve one worker: authenticate it, register it, start its reader thread and yield its outgoing messages."""
         if not self._access.lets_in(context.invocation_metadata()):
             _refuse(context, grpc.StatusCode.UNAUTHENTICATED, "the worker's token is missing or wrong")
         hello = _read_hello(messages, context)
@@ -97,15 +101,16 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
             _refuse(context, grpc.StatusCode.INVALID_ARGUMENT, str(error))
         except ExecutorError as error:
             _refuse(context, grpc.StatusCode.UNAVAILABLE, str(error))
-        if not context.add_callback(lambda: self._end(stream)):
+        if not context.add_callback(lambda: self._end(stream)):  # the call has already ended
             self._end(stream)
-        name = f"worker-{hello.name}"[:15]
+        name = f"worker-{hello.name}"[:15]  # Linux limits thread names to 15 bytes
         threading.Thread(target=self._read, args=(messages, stream), name=name, daemon=True).start()
         yield from stream.messages()
-        if context.is_active():
+        if context.is_active():  # the node closed the stream, so tell the worker why
             _refuse(context, grpc.StatusCode.UNAVAILABLE, stream.close_reason)
 
     def _read(self, messages: Iterator[pb.FromWorker], stream: WorkerStream) -> None:
+        """Pass the worker's messages to the owner thread, which releases `queue_capacity` for each that it takes."""
         queue_capacity = threading.Semaphore(QUEUED_MESSAGES_MAX)
         try:
             for message in messages:
@@ -143,5 +148,6 @@ def _read_hello(messages: Iterator[pb.FromWorker], context: grpc.ServicerContext
 
 
 def _refuse(context: grpc.ServicerContext, code: grpc.StatusCode, why: str) -> NoReturn:
+    """End the call with an error status. `context.abort` does so by raising an exception."""
     context.abort(code, why)
     raise AssertionError("abort returned")

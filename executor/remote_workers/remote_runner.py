@@ -1,8 +1,11 @@
-"""The runner that represents one remote worker on the node.
+"""The *runner* for one remote worker: the object through which the node sends it tasks and commands.
 
 Only the executor's main loop, the owner thread, uses it, and nothing here blocks. It survives reconnections;
 `remote_session.py` tracks the state. The worker's messages are converted to those of a local worker process, so the
 rest of the executor treats both alike.
+
+A task is identified by the `number` that it got when it was sent, and is *open* until its result arrives. The *lease*
+is the node's time-limited right to run the tasks that it has claimed. The worker stops those tasks when it expires.
 """
 
 from __future__ import annotations
@@ -28,13 +31,15 @@ from quorate.executor.task import Form, Status, Task
 
 DISCONNECT_GRACE_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect
 
-_number = itemgetter(0)
+_number = itemgetter(0)  # the task number of a `ResultRow`
 
 
 class RemoteRunner(Runner):
     """A remote worker, which can resume its session by presenting `token`.
 
-    `received` holds its converted messages until they are passed to the supervisor.
+    Attributes:
+        received: Its messages in the format of a local worker, until they are passed to the `RunnerSupervisor`.
+        is_leaving: The worker has announced that it is shutting down.
     """
 
     form = Form.THREADS  # runs many tasks concurrently, and cannot kill one
@@ -60,10 +65,10 @@ class RemoteRunner(Runner):
             if check is not None:
                 self._handlers[check.name] = check
         self._stream = stream
-        self._lease = (0, 0.0)
+        self._lease = (0, 0.0)  # the lease's ID and its monotonic expiry time
         self._last_heartbeat = (0, now)  # the number and arrival time of the last heartbeat
-        self._cancelled: set[int] = set()
-        self._recalled: set[int] = set()
+        self._cancelled: set[int] = set()  # tasks that the worker was asked to stop
+        self._recalled: set[int] = set()  # tasks that the worker was asked to give back
 
     @property
     def is_alive(self) -> bool:
@@ -72,10 +77,12 @@ class RemoteRunner(Runner):
     # Commands from the executor.
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:
+        """Send a batch of tasks, numbered consecutively from `first`."""
         limits_s = timeouts_s(tasks, self._handlers)
         self.session.sent(first, limits_s)
-        # Computed for each batch, because the wall clock can be adjusted.
-        heartbeat_arrived_s = time.time() - (time.monotonic() - self._last_heartbeat[1])
+        # Convert the last heartbeat's arrival to Unix time for each batch, because the wall clock can be adjusted.
+        _, arrived_s = self._last_heartbeat
+        heartbeat_arrived_s = time.time() - (time.monotonic() - arrived_s)
         self._put(partial(run_message, first, tasks, limits_s, heartbeat_arrived_s))
 
     def cancel(self, number: int) -> None:
@@ -83,6 +90,7 @@ class RemoteRunner(Runner):
         self._put(lambda: pb.ToWorker(cancel=pb.TaskNumbers(numbers=[number])))
 
     def recall(self, numbers: Sequence[int]) -> None:
+        """Ask the worker to give back those of these tasks that have not started."""
         self._recalled.update(numbers)
         self._put(lambda: pb.ToWorker(recall=pb.TaskNumbers(numbers=numbers)))
 
@@ -94,7 +102,8 @@ class RemoteRunner(Runner):
 
     def hold(self, lease: int, until_s: float) -> None:
         """Record the lease. A new lease is sent immediately, and a renewal with the next heartbeat reply."""
-        is_new = self._lease[0] != lease
+        previous_lease, _ = self._lease
+        is_new = previous_lease != lease
         self._lease = lease, until_s
         if is_new:
             self._send_lease()
@@ -108,18 +117,22 @@ class RemoteRunner(Runner):
             self.end()
 
     def end(self) -> None:
+        """End the session and close the stream. Unlike `kill`, this records no reason."""
         self.session.end()
         self._stream.close(self.how_it_ended)
 
     def _give_up(self, number: int, status: Status, why: str) -> None:
+        """Ask the worker to stop a task, and report the task with `status` without waiting for an answer."""
         self.cancel(number)
         if self.session.give_up(number):
             error = f"{why}; {self.name} was asked to stop the task, but may still be running it"
+            # A `ResultRow`: number, status, result, error, traceback, sample, output, fault.
             self.received.append(["abandoned", [[number, status.value, None, error, None, None, None, None]]])
 
     # The worker's state.
 
     def running(self) -> list[tuple[int, float]]:
+        """Return the number and estimated start time of each running task."""
         return self.session.running(time.monotonic())
 
     def check_timeouts(self, now: float) -> None:
@@ -137,7 +150,10 @@ class RemoteRunner(Runner):
             self._stream.close("the worker sent no message for too long")
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
-        """Treat every unanswered task as started, because the worker's progress is unknown."""
+        """Return a final status for each task that has no result after the worker is gone.
+
+        All of them count as started, because the worker's progress is unknown.
+        """
         numbers = list(unanswered)
         return statuses_after_exit(numbers, last_started=0, running=numbers, killed=self.killed)
 
@@ -151,13 +167,17 @@ class RemoteRunner(Runner):
     # Messages from the worker.
 
     def resume(self, numbers: Iterable[int], stream: WorkerStream, now: float) -> None:
-        """Resume the session on a new stream, and resend any cancellations and drain request."""
+        """Resume the session on a new stream, and resend any cancellations and drain request.
+
+        `numbers` are the tasks that the worker still has. Other open tasks never reached it, so they are reported as
+        recalled, which requeues them.
+        """
         self._stream.close("the worker has reconnected on another stream")
         self._stream = stream
-        missing = self.session.resume(numbers, now)
+        never_arrived = self.session.resume(numbers, now)
         self.welcome(now, is_resumed=True)
-        if missing:
-            self.received.append(["recalled", missing])
+        if never_arrived:
+            self.received.append(["recalled", never_arrived])
         cancelled = self._cancelled & (self.session.open_numbers | self.session.given_up)
         if cancelled:
             self._put(lambda: pb.ToWorker(cancel=pb.TaskNumbers(numbers=sorted(cancelled))))
@@ -222,9 +242,13 @@ class RemoteRunner(Runner):
         self._put(lambda: pb.ToWorker(beat=pb.NodeBeat(number=number, lease=lease, lease_left_s=left_s)))
 
     def _put(self, make: Callable[[], pb.ToWorker]) -> None:
-        """Queue a message. It is dropped if the stream is closed; `resume` recovers from such losses."""
+        """Queue a function that builds a message on the stream's writing thread.
+
+        The message is dropped if the stream is closed; `resume` recovers from such losses.
+        """
         self._stream.put(lambda: self._with_acknowledgment(make()))
 
     def _with_acknowledgment(self, message: pb.ToWorker) -> pb.ToWorker:
+        """Add the serial number of the last result message received, so that the worker need not resend it."""
         message.heard = self.session.received
         return message

@@ -2,7 +2,8 @@
 
 A task is *open* from when it is sent until its result arrives, and only results of open tasks count. If the stream
 breaks, the worker can resume the session within `return_s` without losing anything. After that it is considered gone,
-although it may still be running. Each open task then uses an attempt, and any lease has already expired.
+although it may still be running. Each open task then counts as a failed attempt. The worker's *lease*, its time-limited
+permission to run tasks that must not run twice, has expired by then.
 
 The worker starts tasks in order of their numbers, up to `slots` at a time. The running tasks are therefore the oldest
 open ones, and the worker does not need to report starts.
@@ -16,9 +17,12 @@ from itertools import islice
 
 from quorate.executor.runners.messages import ResultRow
 
-SILENCE_S = 5.0  # five heartbeats, and shorter than a lease
-RETURN_S = 10.0  # enough for a switch or proxy to restart; more would delay the tasks of a dead machine
-# Time past a task's timeout, which the worker should enforce itself. A Python worker kills the task after 5 s.
+SILENCE_S = 5.0  # a worker that is silent this long counts as disconnected; five heartbeats, and shorter than a lease
+# The time allowed for reconnecting. It is enough for a switch or proxy to restart; more would delay the tasks of a dead
+# machine.
+RETURN_S = 10.0
+# How long after a task's timeout the node stops waiting for it. The worker should enforce the timeout itself: a Python
+# worker kills the task 5 s after the timeout.
 GIVE_UP_S = 10.0
 
 
@@ -132,7 +136,10 @@ class RemoteSession:
             self.state, self._last_s = SessionState.DISCONNECTED, now
 
     def resume(self, numbers: Iterable[int], now: float) -> list[int]:
-        """Resume the session. Close and return the open tasks that are not in `numbers`, as they never arrived."""
+        """Resume the session with a worker that still has the tasks in `numbers`.
+
+        The other open tasks never reached the worker. Close them and return their numbers.
+        """
         assert self.state is not SessionState.GONE, "a worker that was given up came back"
         self.state, self._last_s = SessionState.CONNECTED, now
         known = set(numbers)

@@ -1,7 +1,11 @@
 """Tracks the remote workers of an executor as they join, reconnect and leave.
 
-Workers that declare the same handlers form one source, and a task can go to any of them. Only the owner thread uses
-`RemoteWorkers`. The stream threads reach it through `OwnerThreadPortal`.
+Each worker is represented by a *runner*, the object through which the executor sends it tasks. A *source* is a set of
+handlers that are deployed together. Workers that declare the same handlers form one source, and a task can go to any of
+them.
+
+Only the executor's main loop, the *owner thread*, uses `RemoteWorkers`. The threads that serve the gRPC streams reach
+it through `OwnerThreadPortal`.
 """
 
 from __future__ import annotations
@@ -48,7 +52,7 @@ class RemoteWorkers:
         self.admit: Callable[[Handler], object] = lambda handler: None
         self._versions, self._sources = versions, sources
         self._scheduler, self._dispatch, self._supervisor = scheduler, dispatch, supervisor
-        self._runners: dict[str, RemoteRunner] = {}  # by token
+        self._runners: dict[str, RemoteRunner] = {}  # by session token, which a reconnecting worker sends in its hello
         self._runner_of: dict[WorkerStream, RemoteRunner] = {}  # until the stream ends
         self._possibly_empty_sources: set[Source] = set()  # sources that have lost a worker and may now be empty
 
@@ -109,13 +113,14 @@ class RemoteWorkers:
         """Apply the state of the runner's session to the scheduler and the supervisor."""
         match runner.session.state:
             case SessionState.DISCONNECTED:
-                self._scheduler.resized(runner.number, 0)
+                self._scheduler.resized(runner.number, 0)  # with no slots, it gets no tasks until it resumes
             case SessionState.GONE if self._runners.pop(runner.token, None) is not None:
                 self._supervisor.leave(runner, now)
                 self._possibly_empty_sources.add(runner.source)
         self._forward_messages(runner)
 
     def _forward_messages(self, runner: RemoteRunner) -> None:
+        """Move the runner's messages to the supervisor, which collects those of all runners for the owner thread."""
         self._supervisor.receive(runner, runner.received)
         runner.received.clear()
 
@@ -133,7 +138,10 @@ def source_of(handlers: tuple[Handler, ...]) -> Source:
 
 
 class OwnerThreadPortal:
-    """Forwards calls from the stream threads to `RemoteWorkers` on the owner thread."""
+    """Forwards calls from the stream threads to `RemoteWorkers` on the owner thread.
+
+    `intake` is that thread's queue of work. Its `call` waits for the result, and its `post` does not.
+    """
 
     def __init__(self, intake: Intake, workers: RemoteWorkers) -> None:
         self._intake, self._workers = intake, workers

@@ -26,6 +26,7 @@ class RenewedCredentials:
 
     def __init__(self, ca: Path, certificate: Path, key: Path, *, requires_certificate: bool) -> None:
         self._files, self._requires_certificate = (ca, certificate, key), requires_certificate
+        self._certificate_file = certificate
         self._lock = threading.Lock()
         self._last_contents = self._contents()
         self._initial = self._configuration()
@@ -49,15 +50,16 @@ class RenewedCredentials:
             except ExecutorError as error:
                 _log.warning("certificate_not_renewed: %s; the previous certificate stays in use", error)
                 return None
-        _log.info("certificate_renewed %s", self._files[1])
+        _log.info("certificate_renewed %s", self._certificate_file)
         return renewed
 
     def _configuration(self) -> grpc.ServerCertificateConfiguration:
         """Build a configuration from validated contents only, because gRPC aborts the process on a mismatched key."""
         ca, certificate, key = self._last_contents
-        context_of(*self._files)
+        context_of(*self._files)  # raises if the files are invalid
+        # The validation read the files again, so it applies to `_last_contents` only if they are unchanged.
         if self._contents() != self._last_contents:
-            raise ExecutorError(f"{self._files[1]} is being replaced")
+            raise ExecutorError(f"{self._certificate_file} is being replaced")
         return grpc.ssl_server_certificate_configuration(
             [(key, certificate)], ca if self._requires_certificate else None
         )

@@ -32,7 +32,7 @@ def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> s
             context.load_verify_locations(ca)
         if certificate is not None:
             what = f"cannot load the certificate {certificate} with the private key {key}"
-            context.load_cert_chain(certificate, key, lambda: "")
+            context.load_cert_chain(certificate, key, lambda: "")  # an empty password prevents a prompt
     except ssl.SSLError:
         raise ExecutorError(f"{what}: expected PEM format without a password") from None
     except OSError as error:
@@ -44,7 +44,7 @@ def diagnose_tls(node: str, context: ssl.SSLContext, *, has_certificate: bool) -
     """Describe the TLS problem with `node` (`host:port`). Return `None` if there is none or it is unreachable."""
     host, _, port = node.rpartition(":")
     host = host.strip("[]")
-    is_plain = context.verify_mode is ssl.CERT_NONE
+    is_plain = context.verify_mode is ssl.CERT_NONE  # the worker has no CA certificate, so it does not use TLS
     try:
         with socket.create_connection((host, int(port)), CONNECT_TIMEOUT_S) as raw:
             try:

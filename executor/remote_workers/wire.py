@@ -1,7 +1,11 @@
-"""Converts between the messages of `workers.proto` and the executor's values.
+"""Converts between the gRPC messages that a node and a remote worker exchange (`workers.proto`) and Python values.
 
 Input from a worker is untrusted. Oversized values are truncated or rejected, and invalid ones raise `HandlerError` or
 fail only their own task. Results are converted to the messages of a local worker process (`runners/messages.py`).
+
+A *check* is a function that tells whether a task's effect has already happened. The executor treats it as a handler
+named "check of <handler>". On the wire, it is a run of that handler with `is_question` set, and its result is an
+`answer`.
 """
 
 from __future__ import annotations
@@ -34,8 +38,9 @@ HANDLERS_MAX = 1_000
 SLOTS_MAX = 10_000
 TEXT_CHARS_MAX = 2_000  # of an error message
 TRACE_CHARS_MAX = 16_000  # of a traceback or captured output
-CLASSES_MAX = 16
+CLASSES_MAX = 16  # exception class names per failure
 
+# From wire status to `Status` value. `_WIRE_STATUSES` is the other direction.
 _STATUSES = {
     pb.TaskEnd.DONE: Status.DONE.value,
     pb.TaskEnd.FAILED: Status.FAILED.value,
@@ -68,6 +73,7 @@ def read_handlers(hello: pb.WorkerHello) -> tuple[Handler, ...]:
 
 
 def _read_handler(terms: pb.HandlerTerms) -> Handler:
+    """Convert one declaration. Protobuf sends an unset option as 0 or "", which selects the default."""
     name = terms.name
     if name.startswith(CHECK_OF):
         raise HandlerError(
@@ -100,6 +106,7 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
 
 
 def _read_retry(terms: pb.RetryTerms) -> Retry:
+    """Convert a retry policy. A rule whose `max_attempts` is 0 names an error that is never retried."""
     return Retry(
         max_attempts=terms.max_attempts,
         base_s=terms.base_s,
@@ -163,7 +170,7 @@ def run_message(
     add = message.run.tasks.add
     for number, (task, timeout_s) in enumerate(zip(tasks, timeouts_s, strict=True), first):
         handler = task.handler
-        arguments, zones = split_zones(task.arguments)
+        arguments, zones = split_zones(task.arguments)  # the time zones of datetimes travel in their own field
         run = add(
             number=number, key=task.key, attempt=task.attempt, handler=handler, kind=task.kind, arguments=arguments
         )
@@ -177,7 +184,7 @@ def run_message(
             run.expires_in_s = task.expires_ms / 1000 - heartbeat_arrived_s
         if task.metadata:
             run.metadata = task.metadata
-        if task.answered:
+        if task.answered:  # the number of earlier attempts that reported a failure
             run.answered = task.answered
         if task.trace:
             run.trace = task.trace
@@ -196,13 +203,14 @@ def read_ends(ends: Iterable[pb.TaskEnd]) -> list[ResultRow]:
 
 
 def _read_end(end: pb.TaskEnd) -> ResultRow:
+    """Convert one result to `[number, status, result, error, traceback, sample, output, fault]`."""
     status, wall_s, cpu_s = _STATUSES.get(end.status), end.wall_s, end.cpu_s
     if end.status == pb.TaskEnd.RETURNED:
         return [end.number, Status.RETURNED.value, None, None, None, None, None, None]
     result = join_zones(end.result, end.zones) if end.HasField("result") else None
     error: str | None = end.error[:TEXT_CHARS_MAX] or None
     fault: list[object] | None = None
-    if end.answer:
+    if end.answer:  # the result of a check
         result = encode_value([end.answer[:TEXT_CHARS_MAX], end.why[:TEXT_CHARS_MAX]])
     if result is not None and len(result) > PAYLOAD_BYTES_MAX:
         result = encode_lost(f"the result has more than {PAYLOAD_BYTES_MAX} bytes; return a reference to the data")
@@ -212,13 +220,17 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
         error = error or "the worker gave no reason"
         has_time = end.HasField("retry_after_s") and 0.0 <= end.retry_after_s < math.inf
         after_s = end.retry_after_s if has_time else None
-        is_final, arguments = end.is_final, end.next_arguments if end.HasField("next_arguments") else None
+        is_final = end.is_final
+        arguments = end.next_arguments if end.HasField("next_arguments") else None
         if len(end.next_arguments) > PAYLOAD_BYTES_MAX:
             is_final, arguments = True, None
             error = f"the arguments for the next attempt exceed {PAYLOAD_BYTES_MAX} bytes: {error}"
+        # The fields of a `Fault`, which the retry policy reads.
         fault = [[name[:200] for name in end.error_classes[:CLASSES_MAX]], after_s, is_final, arguments]
     sample: list[object] | None = None
-    if 0.0 < wall_s < 1e9 and 0.0 <= cpu_s < 1e9:
+    if 0.0 < wall_s < 1e9 and 0.0 <= cpu_s < 1e9:  # excludes unmeasured runs, NaN and absurd values
+        # The fields of a `Sample`: wall, CPU and blocked time, four values that remote workers do not report, and
+        # `exact`.
         sample = [wall_s, cpu_s, max(0.0, wall_s - cpu_s), 0.0, 0.0, 0, 0.0, False]
     return [
         end.number,
@@ -233,7 +245,10 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
 
 
 def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
-    """Group rows into the messages of a worker process: plain successes, recalled tasks, and all other results."""
+    """Group rows into the messages of a worker process: plain successes, recalled tasks, and all other results.
+
+    `recalled` holds the numbers of the tasks that the node has asked the worker to give back.
+    """
     done: list[object] = []
     samples: list[object] = []
     returned: list[object] = []
@@ -278,7 +293,7 @@ def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
             end.retry_after_s = outcome.fault.after_s
         if outcome.fault.next_arguments is not None:
             end.next_arguments = outcome.fault.next_arguments
-    if outcome.checked is not None:
+    if outcome.checked is not None:  # a check has an answer even if it failed
         end.status = pb.TaskEnd.DONE
         end.answer, end.why = outcome.checked.answer.value, outcome.checked.why
     return end

@@ -10,7 +10,7 @@ from queue import SimpleQueue
 
 from quorate.executor.remote_workers import workers_pb2 as pb
 
-# Called by the writing thread, so that the owner thread does not have to build the message.
+# Called by the writing thread, so that the executor's main loop does not have to build the message.
 MakeMessage = Callable[[], pb.ToWorker]
 
 

@@ -1,11 +1,14 @@
 """`RemoteWorker`: a separate program that runs Python handlers for a node.
 
 It contains an executor like a node's, so handlers run in worker processes with timeouts, measurements and output
-capture. A crashing handler fails only its own task. If the node is silent for too long, the processes that run tasks
-with a lease are ended.
+capture. A crashing handler fails only its own task. A task that must not run twice carries a *lease*, a time-limited
+permission that the node keeps renewing. If the node is silent for too long, the lease expires and the processes that
+run such tasks are ended.
 
 Three threads are involved: the executor's delivers outcomes, gRPC's writes messages (`_messages`), and `remote-worker`
 reads messages and reconnects.
+
+`WorkerSession` decides which messages to send and what the node's messages mean. This module does the I/O.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ OPTIONS = [
     ("grpc.enable_http_proxy", 0),
     *CLIENT_KEEPALIVE,
 ]
+# Statuses with which the node rejects a worker permanently, so that reconnecting would not help.
 REFUSALS = {
     grpc.StatusCode.INVALID_ARGUMENT,
     grpc.StatusCode.UNAUTHENTICATED,
@@ -115,8 +119,8 @@ class RemoteWorker:
         self._changed = threading.Condition()  # guards `_session` and `_stream`
         self._session = WorkerSession(name or f"{os.uname().nodename}-{os.getpid()}", slots)
         self._stream = 0  # the number of the current stream
-        self._call: Any = None
-        self._was_accepted = False
+        self._call: Any = None  # the gRPC call of the current stream
+        self._was_accepted = False  # the node has answered on at least one stream
         self._stopping = threading.Event()
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="remote-worker", daemon=True)
@@ -193,8 +197,10 @@ class RemoteWorker:
     # Connecting and reading.
 
     def _run(self) -> None:
+        """Connect, and reconnect with exponential backoff, until the worker stops or the node rejects it."""
         try:
-            wait_s = RECONNECT_S[0]
+            wait_min_s, wait_max_s = RECONNECT_S
+            wait_s = wait_min_s
             while self.failure is None and not self._stopping.is_set():
                 started_s = time.monotonic()
                 channel = (
@@ -204,8 +210,8 @@ class RemoteWorker:
                 )
                 with channel:
                     self._serve_stream(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
-                was_stable = time.monotonic() - started_s > RECONNECT_S[1]
-                wait_s = RECONNECT_S[0] if was_stable else min(wait_s * 2, RECONNECT_S[1])
+                was_stable = time.monotonic() - started_s > wait_max_s
+                wait_s = wait_min_s if was_stable else min(wait_s * 2, wait_max_s)
                 self._stopping.wait(random.uniform(0.5, 1.0) * wait_s)
         except ExecutorStopped:
             pass  # `stop` stopped the executor without waiting for this thread
@@ -235,8 +241,8 @@ class RemoteWorker:
         except grpc.RpcError as error:
             why, is_refused = error.details(), error.code() in REFUSALS
             if not (has_received or is_refused) and (tls_problem := self._access.trouble_with(self._node)):
-                # A worker that was accepted before keeps retrying, because a proxy whose node is down closes the
-                # connection in the same way.
+                # A TLS problem is permanent only if the worker has never been accepted. Otherwise it keeps retrying,
+                # because a proxy whose node is down closes the connection in the same way.
                 why, is_refused = tls_problem, not self._was_accepted
             if is_refused:
                 self.failure = f"cannot join node {self._node}: {why}"
@@ -253,6 +259,7 @@ class RemoteWorker:
             call.cancel()
 
     def _receive(self, message: pb.ToWorker) -> None:
+        """Pass a message from the node to the session, and carry out the resulting instruction in the executor."""
         with self._changed:
             instruction = self._session.receive(message, time.time() - time.monotonic())
             self._changed.notify_all()
@@ -284,6 +291,7 @@ class RemoteWorker:
         yield hello
         while True:
             with self._changed:
+                # Sleep until a message is due or the stream has been replaced.
                 self._changed.wait_for(
                     lambda: self._stream != stream or self._session.wait_s(time.monotonic()) == 0.0,
                     self._session.wait_s(time.monotonic()),

@@ -13,7 +13,11 @@ from quorate.executor.remote_workers import workers_pb2 as pb
 
 
 class UnacknowledgedResults:
-    """The tasks of one session. `session` is the node's token for it, and is empty before the first welcome."""
+    """The tasks of one session: a worker's registration with a node, which can outlast several streams.
+
+    `session` is the node's token for it, and is empty until the node has accepted the worker. Tasks are identified by
+    the numbers that the node gave them.
+    """
 
     def __init__(self) -> None:
         self.session = ""

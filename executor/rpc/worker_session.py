@@ -3,6 +3,9 @@
 A session outlasts the gRPC streams that carry it. On each new stream, the worker sends a hello and the node answers
 with a welcome. The worker then resends its unacknowledged results. If the node no longer knows the session, its tasks
 are dropped, because the node has already reassigned them. `RemoteWorker` does the I/O and follows the instructions.
+
+The worker sends a heartbeat (`beat`) every second. The node's reply renews the *lease*, the time-limited permission to
+run tasks that must not run twice. A worker that the node has told to *drain* finishes its tasks and disconnects.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ RESULT_OVERHEAD_BYTES = 20_000  # rough bound on the error, traceback and output
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunTasks:
-    """Run `tasks`, and call the check of each task in `checks`."""
+    """Run `tasks`. For each task in `checks`, call its check, which tells whether its effect has already happened."""
 
     tasks: list[Task]
     checks: list[Task]
@@ -74,7 +77,7 @@ class WorkerSession:
         self._to_resend: list[pb.TasksEnded] = []
         self._beats: dict[int, float] = {}  # heartbeats of this stream: number -> when it was sent
         self._acknowledged_s = 0.0  # when the last acknowledged heartbeat was sent
-        self._beat, self._next_beat_s = 0, 0.0
+        self._beat, self._next_beat_s = 0, 0.0  # the number of the last heartbeat, and when the next is due
         self._is_leaving = self._is_leaving_sent = False
         self._has_welcome = self._is_drained = False
 
@@ -98,7 +101,7 @@ class WorkerSession:
 
     def receive(self, message: pb.ToWorker, epoch_s: float) -> WorkerInstruction | None:
         """Handle a message and return the resulting instruction. `epoch_s` is Unix time minus monotonic time."""
-        self._results.acknowledge(message.heard)
+        self._results.acknowledge(message.heard)  # the serial number of the last result message that arrived
         match message.WhichOneof("word"):
             case "run":
                 return self._run(message.run.tasks, epoch_s)
@@ -111,7 +114,7 @@ class WorkerSession:
                 return InterruptTasks(seqs=self._seqs_of(message.cancel.numbers))
             case "recall":
                 return ReturnTasks(seqs=self._seqs_of(message.recall.numbers))
-            case "beat":
+            case "beat":  # the reply to the heartbeat with this number
                 sent_s = self._beats.get(message.beat.number)
                 for number in [number for number in self._beats if number < message.beat.number]:
                     del self._beats[number]
@@ -136,6 +139,7 @@ class WorkerSession:
         return InterruptTasks(seqs=dropped)
 
     def _run(self, runs: Sequence[pb.TaskRun], epoch_s: float) -> RunTasks:
+        """Convert the node's tasks for the worker's executor, and give each a `seq`."""
         tasks: list[Task] = []
         checks: list[Task] = []
         self._results.started(run.number for run in runs)
@@ -144,6 +148,7 @@ class WorkerSession:
             self._numbers[self._seq], self._seqs[run.number] = run.number, self._seq
             expires_s = 0.0
             if run.HasField("expires_in_s"):
+                # A Unix time. The node counts `expires_in_s` from the last heartbeat that it acknowledged.
                 expires_s = epoch_s + self._acknowledged_s + run.expires_in_s
             task = Task(
                 seq=self._seq,
@@ -176,6 +181,7 @@ class WorkerSession:
     # Tasks.
 
     def ended(self, outcomes: Iterable[Outcome]) -> None:
+        """Queue the results of finished tasks for sending."""
         for outcome in outcomes:
             number = self._numbers.pop(outcome.seq, None)
             if number is not None:  # otherwise it belongs to an old session
@@ -184,6 +190,7 @@ class WorkerSession:
                 self._unsent_results.append(end_message(number, outcome))
 
     def progressed(self, reports: Iterable[Progress]) -> None:
+        """Queue progress reports for sending. Only the latest report of each task is kept."""
         for each in reports:
             number = self._numbers.get(each.seq)
             if number is not None:
@@ -194,6 +201,7 @@ class WorkerSession:
     def messages(self, now: float) -> list[pb.FromWorker]:
         """Return the messages to send now."""
         messages = self._pending_messages() if self._has_welcome else []
+        # While draining, follow results with a heartbeat, because its reply acknowledges them.
         if now >= self._next_beat_s or (messages and self._is_drained):
             self._next_beat_s = now + BEAT_EVERY_S
             self._beat += 1
@@ -216,6 +224,7 @@ class WorkerSession:
         return messages
 
     def _take_results(self) -> list[pb.TaskEnd]:
+        """Remove and return as many unsent results as fit into one message."""
         size_bytes = count = 0
         for end in self._unsent_results[:MESSAGE_RESULTS_MAX]:
             size_bytes += len(end.result) + len(end.zones) + len(end.next_arguments) + RESULT_OVERHEAD_BYTES

@@ -25,7 +25,10 @@ class Channel:
         end.setblocking(False)
 
     def put(self, message: Sequence[object]) -> None:
-        """Buffer a frame until `flush`, because every system call releases the GIL. The caller bounds the buffer."""
+        """Buffer a frame until `flush`. The caller must limit the size of the buffer.
+
+        Frames are written together because every system call releases the GIL, which can be slow to regain.
+        """
         self.unsent += encode_frame(message)
 
     def flush(self) -> None:
@@ -39,7 +42,7 @@ class Channel:
             self.unsent.clear()  # `receive` detects the disconnect, after reading the peer's remaining data
 
     def receive(self) -> list[Message]:
-        """Return the messages that are complete after one read. Reading only once keeps other runners from starving."""
+        """Return the messages that are complete after one read. Reading only once keeps other workers from starving."""
         try:
             data = self.socket.recv(RECEIVE_BYTES)
         except BlockingIOError:

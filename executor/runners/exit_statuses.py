@@ -1,11 +1,12 @@
-"""Decides which tasks use an attempt when their runner exits.
+"""Decides the status of the unfinished tasks of a *runner* (a worker process or a remote worker) that has exited.
 
 A task is *charged* if the run counts against its retry limit.
 
 - If the runner crashed, every running task is charged (DIED), because the cause is unknown. In a process that runs one
   task at a time, this is exactly the responsible task.
 - If the node killed the runner because one task ignored its timeout or blocked the event loop, only that task is
-  charged. If a lease expired, none is.
+  charged, and the other running tasks are LOST. If the reason names no task, all of them are LOST. An example is an
+  expired lease, which is the node's time-limited right to run the tasks.
 - A task that finished without its result being sent is LOST and not charged. One that never started is RETURNED.
 """
 
@@ -34,7 +35,7 @@ LEASE_EXPIRED = KillReason(
 def statuses_after_exit(
     unanswered: Iterable[int], *, last_started: int, running: Collection[int], killed: KillReason | None
 ) -> list[tuple[int, Status]]:
-    """Return a status for each unanswered task. All of the runner's messages must have been read.
+    """Return a status for each task without a reported outcome. All of the runner's messages must have been read.
 
     Tasks start in ascending order, and `last_started` is the highest number that started. `running` holds the numbers
     that were in the runner's slots when it exited.

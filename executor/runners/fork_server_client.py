@@ -1,6 +1,10 @@
 """Starts the fork server, requests worker processes from it, and receives their starts and exits.
 
-Used by the owner thread only. Only `close` blocks: for up to `CLOSE_S`, and as long again if it must kill the server.
+The *fork server* is a single-threaded helper process that forks on behalf of the node, which has threads and cannot
+fork safely. Each worker process, or *runner*, is identified by the `number` in its request.
+
+Only the executor's main loop uses this module. Only `close` blocks: for up to `CLOSE_S`, and as long again if it must
+kill the server.
 """
 
 from __future__ import annotations
@@ -30,6 +34,8 @@ class Forked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NotForked:
+    """The fork server could not start a runner."""
+
     number: int
     why: str
 
@@ -93,7 +99,7 @@ class ForkServerClient:
         return self._process.pid
 
     def ask(self, request: Sequence[object], fds: Sequence[int]) -> None:
-        """Send a request. Raises `OSError` if the socket is full or the fork server is dead."""
+        """Send a request with file descriptors. Raises `OSError` if the socket is full or the fork server is dead."""
         send(self.socket, request, fds)
 
     def last_will(self, argv: Sequence[str]) -> None:
@@ -113,7 +119,7 @@ class ForkServerClient:
                 return events, True
             if received is None:
                 return events, False
-            match received:
+            match received:  # the message, and the descriptors that came with it
                 case ["forked", int(number), int(pid)], [*pidfds]:
                     events.append(Forked(number=number, pid=pid, pidfd=pidfds[0] if pidfds else -1))
                 case ["failed", int(number), str(why)], []:

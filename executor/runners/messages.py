@@ -1,7 +1,10 @@
-"""Parses and validates the messages of runners.
+"""Parses and validates the messages that *runners* (worker processes and remote workers) send to the node.
 
 Handlers run in the sending process and can write to its sockets, so no part of a message is trusted. Any error that a
 validated message causes later is a bug in the executor.
+
+A message is a list whose first item names its type. It identifies a task by the `number` that the task got when it was
+sent. A `Sample` holds the time and memory measurements of one run.
 """
 
 from __future__ import annotations
@@ -64,12 +67,14 @@ class TasksDone:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TasksEnded:
+    """These tasks have ended with anything other than the plain success of `TasksDone`."""
+
     rows: list[ResultRow]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TasksAbandoned:
-    """These tasks have an outcome, but their code is still running."""
+    """These tasks ignored a timeout or cancellation. They have an outcome, but their code is still running."""
 
     rows: list[ResultRow]
 
@@ -83,7 +88,7 @@ class AbandonedStopped:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TasksRecalled:
-    """These tasks have not started, and the runner has dropped them."""
+    """The node asked for these tasks back. They have not started, and the runner has dropped them."""
 
     numbers: list[int]
 
@@ -92,8 +97,11 @@ class TasksRecalled:
 class Heartbeat:
     """A runner's periodic status.
 
-    `stuck` is the number of the task that blocks its event loop, or 0. `abandoned` counts abandoned tasks that are
-    still running.
+    Attributes:
+        rss_bytes: Its resident memory.
+        probe_s: How long one of its threads had to wait for the GIL after a short sleep.
+        stuck: The number of the task that blocks its event loop, or 0.
+        abandoned: The count of abandoned tasks that are still running.
     """
 
     rss_bytes: int
@@ -180,6 +188,7 @@ def _are_numbers(values: list[Any]) -> bool:
 
 
 def _are_samples_of(rows: list[Any], numbers: Collection[int]) -> bool:
+    """Return whether each row is a valid `SampleRow` for one of the tasks in `numbers`."""
     return all(
         type(row) is list
         and len(row) == 1 + _SAMPLE_FIELDS
@@ -212,6 +221,7 @@ def _is_row(row: Any) -> bool:
 
 
 def _is_fault(fault: Any) -> bool:
+    """Return whether this is a valid `Fault`: class names, retry delay, `is_final` and the next arguments."""
     match fault:
         case [list(classes), None | float() | int(), bool(), None | bytes() as arguments]:
             return set(map(type, classes)) <= {str} and len(arguments or b"") <= PAYLOAD_BYTES_MAX

@@ -2,6 +2,9 @@
 
 Only the executor's main loop, the owner thread, uses it. Each runner's tasks are numbered in the order in which they
 are sent, and all later messages refer to a task by that number.
+
+A runner loads one *source*, a set of handlers that are deployed together, and has one *slot* for each task that it can
+run concurrently.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from quorate.executor.task import Form, Status, Task
 class Runner(ABC):
     """A local worker process or a remote worker. No method blocks."""
 
-    form: Form
+    form: Form  # how it runs tasks: one at a time, in threads or in an event loop
     pid = 0  # set once a local process has been forked
     channels: Sequence[Channel] = ()  # the sockets that the supervisor reads and writes
 
@@ -29,11 +32,11 @@ class Runner(ABC):
         self.slots = slots
         self.is_ready = False  # tasks may be sent to it
         self.draining_s: float | None = None  # when it started to drain
-        self.busy_s = float("-inf")  # when a tick last saw it draining with tasks
+        self.busy_s = float("-inf")  # when it was last seen to have tasks while draining
         self.refusal: str | None = None  # why it failed to start
         self.rss_bytes = 0
-        self.loaded: set[str] = set()  # submitted functions that it has been sent
-        self.killed: KillReason | None = None  # the first reason is kept
+        self.loaded: set[str] = set()  # names of the functions that were passed to `load`
+        self.killed: KillReason | None = None  # the reason of the first `kill`
         self.code: int | None = None  # exit code
         self.closed_s: float | None = None  # when one of its sockets was found closed
         self.gone_s: float | None = None  # when its exit was detected
@@ -43,14 +46,17 @@ class Runner(ABC):
     def is_alive(self) -> bool: ...
     @property
     @abstractmethod
-    def how_it_ended(self) -> str: ...
+    def how_it_ended(self) -> str:
+        """The cause of the exit, as text for error messages."""
 
     @abstractmethod
     def send(self, first: int, tasks: Sequence[Task]) -> None:
         """Send a batch of tasks, numbered from `first`."""
 
     @abstractmethod
-    def cancel(self, number: int) -> None: ...
+    def cancel(self, number: int) -> None:
+        """Ask the runner to interrupt a running task."""
+
     @abstractmethod
     def recall(self, numbers: Sequence[int]) -> None:
         """Ask the runner to return those of the tasks that have not started."""
@@ -61,10 +67,12 @@ class Runner(ABC):
 
     @abstractmethod
     def hold(self, lease: int, until_s: float) -> None:
-        """Allow tasks with this lease to run until `until_s`."""
+        """Set or renew the *lease*, a time-limited permission. Tasks that carry it may run until `until_s`."""
 
     @abstractmethod
-    def kill(self, why: KillReason) -> None: ...
+    def kill(self, why: KillReason) -> None:
+        """Kill the runner. `why` names the task that is responsible, if any; the others are not blamed."""
+
     @abstractmethod
     def end(self) -> None:
         """Kill the runner without a `KillReason`, so that its running tasks count as having died."""
@@ -75,7 +83,10 @@ class Runner(ABC):
 
     @abstractmethod
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
-        """Return a status for each unanswered task. Call this after the runner's exit, once all messages are read."""
+        """Return a status for each task without a reported outcome.
+
+        Call this after the runner's exit, once all its messages have been read.
+        """
 
     @abstractmethod
     def close(self) -> None:
@@ -84,7 +95,7 @@ class Runner(ABC):
     # These methods do nothing by default, because they do not apply to remote workers.
 
     def load(self, functions: Sequence[tuple[str, str, str | None]]) -> None:  # noqa: B027
-        """Send the name, module and file of submitted functions that a later batch needs."""
+        """Send the name, module and file of functions from `Executor.submit` that a later batch needs."""
 
     def note_death(self, task: Task, *, is_timed_out: bool, why: str) -> None:  # noqa: B027
         """Report that another process died while running this task, so that this runner calls `@on_failure` hooks."""

@@ -1,8 +1,11 @@
 """The node's handle for one worker process: its sockets, slot table and pidfd.
 
-Used by the owner thread only, and never blocks. Only the pidfd reliably signals the exit, because a handler may close a
-socket or keep it open in a forked child. Until the fork server reports the pid, closing the sockets is the only way to
-end the process.
+The `data` socket carries tasks and results, and the `control` socket carries commands and heartbeats. The *slot table*
+is shared memory with a row for each running task, which the node can still read after a crash. A helper process, the
+*fork server*, creates the worker. Until it reports the pid, closing the sockets is the only way to end the worker.
+
+Only the pidfd reliably signals the exit, because a handler may close a socket or keep it open in a forked child. Only
+the executor's main loop uses this class, and no method blocks.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from quorate.executor.runners.runner import Runner
 from quorate.executor.system.linux_calls import kill_process, memory_file, pidfd_open
 from quorate.executor.task import Form, LogForm, Status, Task
 
-LONG_NICE = 10
+LONG_NICE = 10  # the nice value of a process that runs long tasks
 CONTROL_BYTES_MAX = 262_144  # a process with more unsent control bytes than this is considered stuck
 
 
@@ -65,7 +68,7 @@ class RunnerProcess(Runner):
         except OSError:
             kill_process(self.pid, self.pidfd)
             raise
-        if self.killed is not None:
+        if self.killed is not None:  # `kill` was called before the fork
             self.end()
 
     @property
@@ -74,12 +77,15 @@ class RunnerProcess(Runner):
         return bool(self.pid)
 
     def hold(self, lease: int, until_s: float) -> None:
+        """Publish the node's *lease*. Tasks that carry it may run until `until_s`."""
         self.table.hold(lease, until_s)
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:
+        """Send a batch of tasks, numbered consecutively from `first`."""
         self.data.put(["run", first, tasks])
 
     def load(self, functions: Sequence[tuple[str, str, str | None]]) -> None:
+        """Send the name, module and file of functions from `Executor.submit` that later tasks will call."""
         self.data.put(["load", functions])
         self.loaded.update(name for name, _, _ in functions)
 
@@ -87,14 +93,17 @@ class RunnerProcess(Runner):
         self._control(["cancel", number])
 
     def recall(self, numbers: Sequence[int]) -> None:
+        """Ask the process to give back those of these tasks that have not started."""
         self._control(["recall", numbers])
 
     def drain(self, now: float) -> None:
+        """Ask the process to finish its tasks and exit."""
         if self.draining_s is None:
             self.draining_s = now
             self._control(["drain"])
 
     def note_death(self, task: Task, *, is_timed_out: bool, why: str) -> None:
+        """Have this process call the `@on_failure` hooks for a task whose own process died."""
         self._control(["died", task.handler, task.key, task.attempt, is_timed_out, why])
 
     def resize(self, slots: int) -> None:
@@ -109,8 +118,11 @@ class RunnerProcess(Runner):
             )
 
     def running(self) -> list[tuple[int, float]]:
-        is_alone = self.form.is_single and not self.table.numbers[1]  # a batch handler's tasks have a row each
-        return self.table.running(1 if is_alone else len(self.table.numbers))
+        """Return the number and start time of each running task."""
+        # A process that runs one task at a time uses only row 0. Row 1 is in use if it runs a batch handler,
+        # whose tasks have a row each.
+        uses_one_row = self.form.is_single and not self.table.numbers[1]
+        return self.table.running(rows=1 if uses_one_row else len(self.table.numbers))
 
     def renice(self) -> None:
         """Renice every thread of the process, because Linux keeps the nice value per thread."""
@@ -119,16 +131,18 @@ class RunnerProcess(Runner):
                 os.setpriority(os.PRIO_PROCESS, int(thread), LONG_NICE)
 
     def kill(self, why: KillReason) -> None:
-        """Kill the process. Its exit is detected later, through the pidfd."""
+        """Record the reason and kill the process. Its exit is detected later, through the pidfd."""
         if self.killed is None:
             self.killed = why
             self.end()
 
     def end(self) -> None:
+        """Send SIGKILL without recording a reason. This does nothing before the process has been forked."""
         if self.pidfd >= 0:
             kill_process(self.pid, self.pidfd)
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
+        """After the exit, return a status for each task without a reported outcome, based on the slot table."""
         running = {number for number, _ in self.running()}
         if self.killed is None and self.table.was_killed_for_lease:
             self.killed = LEASE_EXPIRED

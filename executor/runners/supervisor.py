@@ -1,8 +1,10 @@
-"""Starts the runners of an executor, receives their messages and detects their exits.
+"""Starts the *runners* (worker processes and remote workers) of an executor, reads their messages and detects exits.
 
 `wait` collects messages from all runners in `received`, in order. `gone` returns an exited runner once all its messages
 have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through `leave`.
-A fork server that dies is replaced, and its pending fork requests are repeated.
+
+Worker processes are created by a helper process, the *fork server*. If it dies, it is replaced, and its pending fork
+requests are repeated.
 """
 
 from __future__ import annotations
@@ -32,10 +34,15 @@ MEGABYTE = 1_000_000
 
 
 class RunnerSupervisor:
-    """Owns the runners, by number, and the fork server. Used by the owner thread only.
+    """Owns the runners, by number, and the fork server. Only the executor's main loop uses it.
 
-    `log` is the log format for worker processes, `memory_mb` is the memory limit of each, and `lease` is the current
-    lease.
+    Args:
+        wake_fd: A descriptor that other threads make readable to end a `wait` early.
+        log: The log format of worker processes.
+        memory_mb: The memory limit of each worker process.
+
+    Attributes:
+        lease: The ID of the node's current lease, its time-limited right to run the tasks that it has claimed.
     """
 
     def __init__(self, wake_fd: int, log: LogForm | None = None, memory_mb: int | None = None) -> None:
@@ -43,17 +50,17 @@ class RunnerSupervisor:
         self.received: list[tuple[Runner, Message]] = []
         self._selector = selectors.DefaultSelector()
         self._selector.register(wake_fd, selectors.EVENT_READ, None)
-        self._writing: set[Channel] = set()
+        self._writing: set[Channel] = set()  # channels that wait for their socket to become writable
         self._exiting: list[Runner] = []  # runners that have exited or are about to
         self._server: ForkServerClient | None = None
         self._log, self._memory_mb = log, memory_mb or 0
         self._last_will: tuple[str, ...] = ()
         self._is_first_server = True
-        self._started_s = 0.0
+        self._started_s = 0.0  # when the fork server was last started
         self._next_start_s = 0.0
         self._back_off_s = BACK_OFF_S[0]
         self.lease = 0
-        self._until_s = 0.0
+        self._until_s = 0.0  # when the lease expires
 
     @property
     def fork_server_pid(self) -> int | None:
@@ -113,13 +120,16 @@ class RunnerSupervisor:
             self._not_forked(runner, str(error), now)
 
     def _not_forked(self, runner: RunnerProcess, why: str, now: float) -> None:
+        """Treat a runner that could not be forked as one that has exited."""
         runner.refusal = f"the process could not be started: {why}"
-        runner.gone_s = now - EXIT_CODE_WAIT_S
+        runner.gone_s = now - EXIT_CODE_WAIT_S  # backdated, so that `gone` does not wait for an exit code
         self._exiting.append(runner)
 
     def _back_off(self, now: float, why: str) -> None:
+        """Schedule the next start of the fork server, with exponential backoff."""
         was_healthy = now - self._started_s > STABLE_S
-        self._back_off_s = BACK_OFF_S[0] if was_healthy else min(self._back_off_s * 2, BACK_OFF_S[1])
+        min_s, max_s = BACK_OFF_S
+        self._back_off_s = min_s if was_healthy else min(self._back_off_s * 2, max_s)
         self._next_start_s = now + self._back_off_s
         log.warning("restarting the fork server in %.2f s: %s", self._back_off_s, why)
 
@@ -146,10 +156,11 @@ class RunnerSupervisor:
         ready = self._selector.select(max(0.0, timeout_s))
         now = clock()
         for key, events in ready:
-            if key.data is not None:
+            if key.data is not None:  # one of the `_on_*` callbacks; the wake descriptor has none
                 key.data(events, now)
 
     def _on_channel(self, runner: RunnerProcess, channel: Channel, events: int, now: float) -> None:
+        """Write to or read from a runner's socket. A closed socket means that the runner is about to exit."""
         if events & selectors.EVENT_WRITE:
             channel.flush()
             if not channel.unsent:
@@ -165,12 +176,15 @@ class RunnerSupervisor:
                     self._exiting.append(runner)
 
     def _on_exit(self, runner: RunnerProcess, events: int, now: float) -> None:
+        """Record an exit, which the runner's pidfd has signaled."""
         self._selector.unregister(runner.pidfd)
-        runner.end()  # without pidfd support, this event may mean only that the fork server has exited
+        # Make sure that it is dead: without pidfd support, this event may mean only that the fork server has exited.
+        runner.end()
         runner.gone_s = now
         self._exiting.append(runner)
 
     def _on_fork_server(self, events: int, now: float) -> None:
+        """Apply the fork server's reports to their runners, and schedule a restart if the server has exited."""
         assert self._server is not None
         server_events, is_alive = self._server.receive()
         for event in server_events:
@@ -211,13 +225,14 @@ class RunnerSupervisor:
         waiting: dict[int, Runner] = {}
         for runner in self._exiting:
             if self.runners.get(runner.number) is not runner:
-                continue
+                continue  # listed twice, and already removed
             if runner.gone_s is None:
+                # It has closed a socket but not exited yet. Kill it if that takes too long.
                 if runner.closed_s is not None and now - runner.closed_s > EXIT_AFTER_CLOSE_S:
                     runner.end()
                 waiting[runner.number] = runner
             elif runner.code is None and self._server is not None and now - runner.gone_s < EXIT_CODE_WAIT_S:
-                waiting[runner.number] = runner
+                waiting[runner.number] = runner  # it has exited, and the fork server may still report the code
             else:
                 del self.runners[runner.number]
                 for channel in runner.channels:

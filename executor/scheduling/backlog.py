@@ -1,11 +1,16 @@
 """The executor's queued tasks, in one queue per handler and kind.
 
+A *kind* is an optional name for a subset of a handler's tasks. Their *label*, learned from measured runs, assigns them
+to one of four *lanes*: CPU or I/O, short or long. A queue is *unknown* until enough runs have been measured. A *pool*
+is a group of *runners* (worker processes or remote workers) with the same code and the same *form*: one task at a time,
+threads or an event loop. A `Batch` is a group of tasks that is sent to one worker slot.
+
 The backlog puts each queue in the pool and lane that its label selects, and enforces pauses, concurrency limits and
-rate limits.
+rate limits. Tasks that may have crashed a worker go to a separate queue with `alone` set, which isolates them.
 
 A queue moves as a whole when its label changes. A queue whose handler is paused or at a limit is *blocked* when the
-scheduler reaches it, and then costs nothing until it is released. So is the queue of a batch handler while it waits for
-its batch to fill.
+scheduler reaches it, and then costs nothing until it is released. A *batch handler* takes many tasks in one call, and
+its queue is also blocked while it waits for a batch to fill.
 """
 
 from __future__ import annotations
@@ -39,9 +44,13 @@ class Backlog:
     Attributes:
         uses: The limits and running tasks of each handler that has a queue.
         rates: Task starts per second by handler: the lower of the operator's and the declared rate limit.
+        lane_running: The number of running tasks in each lane. A batch in a `Form.PROCESS` runner counts once.
+        means: The mean run time of the tasks that recently arrived in each lane.
+        loads: How much of a worker slot the sent tasks occupy, in units of which `SLOT` is a whole slot. It is summed
+            by handler, by `(handler, kind)`, by `(lane,)` and, for short tasks only, by pool.
         needs_runners: An unused pool has received a queue.
-        unproven: Handlers whose new version is on trial. They are treated as unknown, so only a few tasks run at a
-            time.
+        unproven: Handlers whose newly deployed version may still be rolled back. They are treated as unknown, so only
+            a few tasks run at a time.
     """
 
     def __init__(self, labels: Labels, handlers: Mapping[str, Handler], pools: Pools, limits: Limits) -> None:
@@ -49,21 +58,23 @@ class Backlog:
         self.uses: dict[str, HandlerUse] = {}
         self.lane_running = dict.fromkeys(Lane, 0)
         self.means = {lane: LaneMean() for lane in Lane}
-        self.loads: dict[Hashable, int] = {}  # see `Snapshot.loads`
+        self.loads: dict[Hashable, int] = {}
         self.limits = limits
         self.rates: Mapping[str, float] = {}
         self.needs_runners = False
         self.unproven: Collection[str] = ()
         self._labels = labels
         self._handlers = handlers
-        self._queues: dict[tuple[str, str, bool], HandlerQueue] = {}
+        self._queues: dict[tuple[str, str, bool], HandlerQueue] = {}  # by handler, kind and `alone`
         self._pool_of: dict[HandlerQueue, Pool] = {}
+        # These two dicts are ordered sets, and may contain other queues too.
         self._waiting: dict[HandlerQueue, None] = {}  # includes every queue that has tasks
         self._batched: dict[HandlerQueue, None] = {}  # includes every queue of a batch handler
 
     # Adding and removing tasks.
 
     def offer(self, tasks: Sequence[Task], now: float) -> None:
+        """Queue new tasks, grouped by handler, kind and priority level."""
         buckets: dict[tuple[str, str, int], list[Task]] = {}
         for bucket_key, task in zip(map(_BUCKET_KEY, tasks), tasks, strict=True):
             bucket = buckets.get(bucket_key)
@@ -74,7 +85,8 @@ class Backlog:
         for (handler, kind, level), bucket in buckets.items():
             queue = self._queue(handler, kind, alone=False, now=now)
             if not queue.form.is_single or queue.batching is not None:
-                # Every attempt without a reported outcome counts as a death, because it may have killed its node.
+                # These tasks would share a process or a call, so isolate those that may have crashed one. Every attempt
+                # without a reported outcome counts as a death, because it may have killed its node.
                 lost_max = DEATHS_BEFORE_ISOLATION if queue.batching is None else 1
                 isolated = [task for task in bucket if lost_attempts(task) >= lost_max]
                 if isolated:
@@ -89,6 +101,7 @@ class Backlog:
         self._count_arrivals(queue, len(tasks))
 
     def _count_arrivals(self, queue: HandlerQueue, tasks: int) -> None:
+        """Add new tasks to the pool's estimate of incoming work and to the lane's mean run time."""
         mean_s = self._labels.mean_s(queue.handler, queue.kind)
         work_s = tasks * (MEAN_UNKNOWN_S if mean_s is None else mean_s)
         self._pool_of[queue].arrivals.add(work_s, is_long=queue.lane.is_long)
@@ -109,9 +122,13 @@ class Backlog:
         return self._waiting
 
     def trim(self, queue: HandlerQueue, keep: int, now: float) -> list[Task]:
-        """Withdraw all but the first `keep` tasks. Submitted functions stay, because no other executor can run them."""
+        """Remove and return all but the first `keep` tasks.
+
+        Tasks from `Executor.submit`, which have a negative `seq`, stay because no other executor can run them.
+        """
         position = count()
-        queue.has_waited = queue.batching is not None  # or other handlers could take the slot during every wait
+        # The next batch must not wait to fill again, or other handlers could take the slot during every wait.
+        queue.has_waited = queue.batching is not None
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
     def withdraw(self, unwanted: Callable[[Task], bool], now: float) -> list[Task]:
@@ -134,7 +151,10 @@ class Backlog:
     # Starting tasks.
 
     def best(self, lane: LaneQueue, now: float, *, unknown: bool, probe: bool = False) -> QueueKey | None:
-        """Return the lane's next queue that may start a task. With `probe`, skip queues that have running tasks."""
+        """Return the heap key of the lane's next queue that may start a task, and block those that are at a limit.
+
+        `unknown` chooses between the unknown and the known queues. With `probe`, skip queues that have running tasks.
+        """
         while True:
             key = lane.best(unknown=unknown, is_eligible=self._is_idle if probe else None)
             if key is None:
@@ -171,10 +191,11 @@ class Backlog:
         return limits.lanes.get(lane, UNLIMITED) - self.lane_running[lane]
 
     def began(self, batch: Batch, tasks: int) -> None:
+        """Count `tasks` tasks of a batch that was just sent as running."""
         queue = batch.queue
         self.uses[queue.handler].began(queue, batch.form, tasks)
         self.lane_running[batch.lane] += 1 if batch.form is Form.PROCESS else tasks
-        if batch.is_call:
+        if batch.is_call:  # the rest of a batch handler's queue may now be too short for a full batch
             queue.gather(batch.sent_s)
 
     def ended(self, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
@@ -189,8 +210,13 @@ class Backlog:
             self.release(use, now)
 
     def update_loads(self, pool: Pool, batch: Batch) -> None:
-        """Update `loads` after a batch was sent, turned long, lent its slot or had tasks end."""
+        """Recompute a batch's share of `loads`.
+
+        Call this after the batch was sent, turned out to be long, had tasks end, or lent its slot out while its task
+        waits for other tasks.
+        """
         is_short = not (batch.is_long or batch.is_unknown or batch.is_lent)
+        # Each unfinished short task takes a fraction of a slot. Any other batch takes a whole slot until it ends.
         load = batch.left * batch.task_load if is_short and not batch.is_call else min(batch.left, 1) * SLOT
         pool_load = load if is_short else 0
         change, queue, loads = load - batch.load, batch.queue, self.loads
@@ -200,7 +226,7 @@ class Backlog:
             ((batch.lane,), change),
             (pool, pool_load - batch.pool_load),
         ):
-            if total := loads.pop(key, 0) + delta:
+            if total := loads.pop(key, 0) + delta:  # a total of 0 is left out
                 loads[key] = total
         batch.load, batch.pool_load = load, pool_load
 
@@ -235,7 +261,7 @@ class Backlog:
             self._update_batching(queue)
             pool, lane = self._pool_and_lane(handler, queue.kind, alone=queue.alone)
             if _should_stay(self._pool_of[queue], pool):
-                self._activate(pool)
+                self._activate(pool)  # start the target's runners, so that the queue can move later
                 pool = self._pool_of[queue]
             if pool is not self._pool_of[queue] or lane is not queue.lane:
                 self._lane(queue).leave(queue)
@@ -249,7 +275,7 @@ class Backlog:
             self.update_known(queue, now)
 
     def settle(self, now: float) -> None:
-        """Relabel all queues after sources have changed or a runner is ready. Queues of removed handlers stay."""
+        """Relabel all queues after code was added or removed, or a runner is ready. Queues of removed handlers stay."""
         self.tune(self.limits, now)  # a new version of a handler may declare other limits
         for handler in self.uses.keys() & self._handlers.keys():
             self.relabel(handler, "", now)
@@ -260,6 +286,7 @@ class Backlog:
             self._lane(queue).set_unknown(queue, is_unknown=False, now=now)
 
     def find(self, handler: str, kind: str) -> HandlerQueue | None:
+        """Return the regular (not isolated) queue that takes tasks of this kind. Several kinds may share a queue."""
         return self._queues.get((handler, self._labels.queue_kind(handler, kind), False))
 
     def locate(self, handler: str, kind: str) -> tuple[HandlerQueue | None, Pool | None]:
@@ -271,6 +298,7 @@ class Backlog:
         return self._pool_of[queue]
 
     def tune(self, limits: Limits, now: float) -> None:
+        """Apply new limits from the operator. Where a handler also declares a limit, the lower one applies."""
         declared = {name: each.max_rate for name, each in self._handlers.items() if each.max_rate is not None}
         operator_rates = {name: min(rate, declared.get(name, rate)) for name, rate in (limits.rates or {}).items()}
         self.limits, self.rates = limits, declared | operator_rates
@@ -307,7 +335,8 @@ class Backlog:
         for key, queue in list(self._queues.items()):
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S and not queue.has_waited:
                 use = self.uses[queue.handler]
-                if use.running == 0 and (use.rate is None or use.tokens >= 1):  # a new bucket would allow a start
+                # Drop nothing while the token bucket is empty: a new one would be full, and exceed the rate limit.
+                if use.running == 0 and (use.rate is None or use.tokens >= 1):
                     del self._queues[key], self._pool_of[queue]
                     self._batched.pop(queue, None)
                     use.queues.remove(queue)
@@ -315,9 +344,11 @@ class Backlog:
                         del self.uses[queue.handler]
         used = set(self._pool_of.values())
         for pool in self.pools.values():
+            # A warm pool keeps all its runners even without queues.
             pool.is_used = pool in used or (pool.is_warm and pool.is_wanted)
 
     def _queue(self, handler: str, kind: str, *, alone: bool, now: float) -> HandlerQueue:
+        """Return the queue for these tasks, creating it if necessary, and record that it was used."""
         kind = self._labels.queue_kind(handler, kind)
         queue = self._queues.get((handler, kind, alone))
         if queue is None:
@@ -344,6 +375,7 @@ class Backlog:
             self._batched[queue] = None
 
     def _activate(self, pool: Pool) -> None:
+        """Mark a pool as in use, so that the scheduler starts its runners."""
         if not pool.is_used:
             pool.is_wanted = pool.is_used = self.needs_runners = True
 

@@ -5,6 +5,11 @@ so that they can grow. It also returns *surplus* tasks: those that were admitted
 
 `profile` may be called from any thread. It only looks up single values that change slowly, and changes nothing. All
 counts of tasks come from a snapshot, which the owner thread takes.
+
+Terms: a *runner* is a worker process or a remote worker, and a *pool* is a group of runners with the same code and
+type. A *lane* is a class of tasks (CPU or I/O, short or long), which `Labels` learns for each handler and *kind* (an
+optional subset of a handler's tasks). `Work` is such a `(handler, kind)` pair. A queue's *room*, or *budget*, is the
+number of tasks that `Capacity` would admit for it. The *owner thread* is the executor's main loop.
 """
 
 from __future__ import annotations
@@ -56,6 +61,7 @@ class CapacityView:
         if declared is None or pool is None:
             return Profile(work, None, Lane.CPU_SHORT, is_blocked=True)
         lane = labels.lane(handler, kind) if queue is None else queue.lane
+        # Collect each concurrency limit that applies, with the key under which `Snapshot.loads` counts toward it.
         bounds: list[tuple[Hashable, int]] = []
         if declared.max_running is not None:
             bounds.append((handler, declared.max_running))
@@ -64,7 +70,7 @@ class CapacityView:
         if limits.lanes and lane in limits.lanes:
             bounds.append(((lane,), limits.lanes[lane]))
         if queue is not None and queue.limit != UNLIMITED and pool.form is not Form.PROCESS:
-            bounds.append((work, queue.limit))
+            bounds.append((work, queue.limit))  # the adaptive limit of I/O tasks
         rate = backlog.rates.get(handler)
         batch = declared.batch
         return Profile(
@@ -90,15 +96,17 @@ class CapacityView:
         gathering: dict[Work, int] = {}
         for queue in backlog.waiting():
             work = queue.handler, queue.kind
-            if queue.alone:
+            if queue.alone:  # tasks that run in isolation, because they may have crashed a worker
                 isolated.append(work)
             elif queue.batching is None:
                 queued.append((work, queue.queued))
-            elif queue.is_gathering:
+            elif queue.is_gathering:  # a batch handler's tasks that wait for their batch to fill
                 gathering[work] = queue.queued
-            else:  # in whole batches, because a queue that is topped up without a free slot would never run empty
-                queued.append((work, queue.queued + -queue.queued % queue.batching.size))
-        tokens = {}
+            else:
+                # Round up to whole batches. A queue that is topped up without a free slot would never run empty.
+                padding = -queue.queued % queue.batching.size
+                queued.append((work, queue.queued + padding))
+        tokens = {}  # how many starts each rate limit allows within the next `HORIZON_S`
         for name, rate in backlog.rates.items():
             if (use := backlog.uses.get(name)) is not None:
                 tokens[name] = int(use.tokens + rate * HORIZON_S)
@@ -110,7 +118,9 @@ class CapacityView:
         for name, rate in self._backlog.rates.items():
             use = self._backlog.uses.get(name)
             if use is not None and use.is_refilling:
-                token_s = (1 - use.tokens % 1) / rate
+                token_s = (1 - use.tokens % 1) / rate  # time until the next whole token
+                # A task is admitted `HORIZON_S` before its token arrives. If that moment has passed, wait for the
+                # token.
                 wait_s = min(wait_s, token_s - HORIZON_S if token_s > HORIZON_S else token_s)
         return max(wait_s, TOKEN_WAIT_S_MIN)
 
@@ -132,7 +142,10 @@ class CapacityView:
                 outside.work_s += count * (self._labels.mean_s(handler, kind) or MEAN_UNKNOWN_S)
 
     def take_surplus(self, now: float, checks: Collection[str]) -> list[Task]:
-        """Withdraw tasks from queues that have exceeded their budget for `SURPLUS_S`. The oldest tasks stay."""
+        """Withdraw tasks from queues that have exceeded their budget for `SURPLUS_S`. The oldest tasks stay.
+
+        `checks` names the handlers that only verify a task's effect. Their queues are never trimmed.
+        """
         before, self._surplus_since_s = self._surplus_since_s, {}
         queues = [queue for queue in self._backlog.waiting() if queue.handler not in checks and not queue.is_gathering]
         if not queues:
@@ -140,15 +153,18 @@ class CapacityView:
         capacity = Capacity(self._budget_snapshot(), self.profile)
         surplus: list[Task] = []
         for queue in queues:
-            if queue.alone:  # the caller cannot see the room of their pool, and would offer them again immediately
+            if queue.alone:
+                # Keep isolated tasks unless they are blocked. The caller cannot see the room of their pool, and would
+                # offer them again immediately.
                 room = 0 if self.profile(queue.handler, queue.kind).is_blocked else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
                 capacity.reserve(queue.handler, queue.kind, min(room, queue.queued))
-            if queue.queued <= room * (1 if queue.lane.is_long or queue.is_unknown else SURPLUS_FACTOR):
+            tolerance = 1 if queue.lane.is_long or queue.is_unknown else SURPLUS_FACTOR
+            if queue.queued <= room * tolerance:
                 continue
             since_s = self._surplus_since_s[queue] = before.get(queue, now)
-            _, queued_s, _ = queue.head(now, math.inf)
+            _, queued_s, _ = queue.head(now, math.inf)  # when its next task was queued
             if now - max(since_s, queued_s) >= SURPLUS_S:  # a queue that moves quickly keeps its tasks
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
@@ -169,15 +185,17 @@ class CapacityView:
 
 
 def _pool_state(pool: Pool) -> PoolState:
-    ready = leaving = 0
+    """Describe a pool for a snapshot, counting only the slots that tasks can actually use."""
+    ready = leaving = 0  # the slots of ready runners, and the occupied slots of runners that are being stopped
     for runner in pool.runners.values():
         if runner.state is RunnerState.READY:
             ready += runner.slots
         else:
             leaving += runner.busy
-    slots = pool.slots + pool.spares
+    slots = pool.slots + pool.spares  # spares are extra slots, added while long tasks occupy those of short ones
     is_starting = not ready and not pool.source.is_remote and pool.failed_starts < FAILED_STARTS_MAX
     if not is_starting:
+        # `lent` slots belong to tasks that are waiting for other tasks. A pool that is starting reports its full size.
         slots = max(0, min(slots, ready + leaving - pool.lent)) if ready else 0
     return PoolState(
         slots=slots,

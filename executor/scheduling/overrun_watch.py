@@ -2,8 +2,12 @@
 
 An *overrun* is a short task that runs for more than twice the cutoff between short and long. It is reclassified as
 long. If it occupies a slot that is reserved for short tasks, its pool gets a spare slot, and its runner is reniced if
-the task continues. Tasks that are queued behind a slow task in its runner are
-recalled much earlier, after `STUCK_S`.
+the task continues. Tasks that are queued behind a slow task in its runner are *recalled* (taken back to run elsewhere)
+much earlier, after `STUCK_S`.
+
+A *runner* is a worker process or a remote worker, and a *pool* is a group of equivalent runners. A `Batch` holds the
+tasks that were sent to one slot together. A *label* is the *lane* (CPU or I/O, short or long) that has been learned for
+a handler. This module only decides: it appends instructions to `out`, and the executor carries them out.
 """
 
 from __future__ import annotations
@@ -18,7 +22,7 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.task import Form, Label, Status
 
-OVERRUN_CUTOFFS = 2.0
+OVERRUN_CUTOFFS = 2.0  # a task has overrun after this multiple of the cutoff
 NICE_AFTER_S = 1.0  # renicing cannot be undone, so it is not worth it for a shorter task
 STUCK_S = 0.04  # twenty times the target run time of a batch; tasks queued behind it are recalled
 HARD_AFTER_S = 5.0  # time from the soft timeout, which a handler can delay or catch, to the kill
@@ -35,6 +39,7 @@ class OverrunWatch:
     def inspect_running(
         self, pool: Pool, runner: RunnerLoad, running: Sequence[tuple[int, float]], now: float
     ) -> list[Label]:
+        """Inspect one runner's `(task number, start time)` pairs, and return the labels that changed."""
         changes: list[Label] = []
         stuck: set[int] = set()
         for number, since_s in running:
@@ -52,14 +57,17 @@ class OverrunWatch:
                 stuck.add(number)
             if pool.form.is_single:
                 self._enforce_hard_timeout(runner, batch, number, running_s)
+        # A `DOOMED` runner is already being killed.
         if stuck and len(stuck) >= runner.slots and runner.state is not RunnerState.DOOMED:
             self._recall(runner, stuck)
         return changes
 
     def _overran(self, pool: Pool, runner: RunnerLoad, batch: Batch, running_s: float, now: float) -> list[Label]:
+        """Reclassify a running batch as long, and return the labels that changed as a result."""
         queue = batch.queue
         pool.mark_long(batch)
         runner.mark_slow(batch)
+        # For fair scheduling, charge the handler for the time beyond its estimate.
         pool.lanes[batch.lane].charge(queue.handler, running_s - batch.estimate_s)
         batch.estimate_s = running_s
         self._log.note(
@@ -72,6 +80,7 @@ class OverrunWatch:
         return self._labels.overran(queue.handler, queue.kind, running_s, now)
 
     def _enforce_hard_timeout(self, runner: RunnerLoad, batch: Batch, number: int, running_s: float) -> None:
+        """Kill the runner if its task is still running `HARD_AFTER_S` after its timeout."""
         declared = self._handlers.get(batch.queue.handler)
         timeout_s = None if declared is None else declared.timeout_s
         if timeout_s is None or runner.state is RunnerState.DOOMED:

@@ -1,6 +1,6 @@
-"""Cumulative run counts and histograms by handler, for metrics and charts (core).
+"""Cumulative run counts and histograms by handler, for metrics and charts.
 
-Counting is done per batch, because an empty task costs only a few microseconds in total. Runners measure only some runs
+Counting is done per batch, because an empty task costs only a few microseconds in total. Workers measure only some runs
 of very short handlers, so each sample also represents the unmeasured runs before it.
 """
 
@@ -23,13 +23,13 @@ class _HandlerCounts:
 
 
 class RunTally:
-    """Counts runs by handler. `counts` omits checks."""
+    """Counts runs by handler."""
 
     def __init__(self) -> None:
         self._handlers: dict[str, _HandlerCounts] = {}
 
     def sent(self, handler: str, count: int, wait_s: float | None) -> None:
-        """Count tasks that were sent to a runner. `wait_s` is the time since the oldest was stored, if known."""
+        """Count tasks that were sent to a worker. `wait_s` is the time since the oldest was stored, if known."""
         counts = self._counts_of(handler)
         counts.started += count
         if wait_s is not None:
@@ -44,6 +44,7 @@ class RunTally:
         counts = self._counts_of(handler)
         counts.unmeasured += count
         if samples:
+            # Spread all runs since the last sample evenly over the samples. The first `remainder` get one more.
             per_sample, remainder = divmod(counts.unmeasured, len(samples))
             for number, sample in enumerate(samples):
                 if times := per_sample + (number < remainder):
@@ -58,6 +59,7 @@ class RunTally:
         self._counts_of(handler).failed += count
 
     def counts(self) -> Mapping[str, HandlerRuns]:
+        """Return a copy of each handler's counts. Checks, which only verify a task's effect, are left out."""
         return {
             name: HandlerRuns(
                 started=counts.started,

@@ -1,7 +1,13 @@
-"""The scheduler, which receives events from the owner thread and returns instructions (core).
+"""The scheduler: decides which task runs where, and which workers are started or stopped.
 
-Each source has one pool per runner form, each pool has four lanes, and each lane has the queues of its handlers.
-`backlog` holds the queued tasks, `sender` chooses the next batch, `overrun_watch` inspects running tasks, and `pools/`
+It does no I/O. The executor's main loop reports events to it, and then carries out its `instructions`.
+
+A *runner* is a worker process or a remote worker. It loads one *source* (a set of handlers that are deployed together)
+and has a *form*: it runs tasks one at a time, in threads or in an event loop. Each source has one *pool* of runners per
+form. Each pool has four *lanes* (CPU or I/O, short or long), which hold the queues of handlers. A handler's *label* is
+the lane that was learned from its measured runs. A *batch* is a group of tasks that is sent to one worker slot.
+
+`backlog` holds the queued tasks, `sender` chooses the next batch, `overrun_watch` inspects running tasks, and `Upkeep`
 decides the numbers of runners and slots. They share one list of instructions.
 
 In this module, `runner` is a runner's number, `load` is the scheduler's record of that runner, and `number` identifies
@@ -30,9 +36,11 @@ from quorate.executor.scheduling.views import lane_statistics, rooms, runner_sta
 from quorate.executor.stats import LaneStatistics, RunnerStatistics
 from quorate.executor.task import Form, Label, Lane, Limits, Reason, Sample, Status, Task
 
-REFRESH_S = 0.25  # frequent enough, because aging takes at least a second per level
-SIZING_S = 0.5
-DEATH_COST_S = 0.2  # charged to the handler whose process died, for the cost of a new process and its imports
+# The interval at which queued tasks gain priority with age. Gaining one level takes at least a second.
+REFRESH_S = 0.25
+SIZING_S = 0.5  # the interval at which pools are resized
+# The cost of a new process and its imports. For fair scheduling, it counts as run time of the handler that crashed.
+DEATH_COST_S = 0.2
 
 
 class Scheduler:
@@ -70,7 +78,7 @@ class Scheduler:
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._out)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
         self._runner_number = 0
-        self._changed: dict[tuple[str, str], Label] = {}
+        self._changed: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._is_staffed = False  # cleared whenever runners may have to be started or resized
         self._is_stopping = False
         self._deferred_error: Exception | None = None
@@ -85,7 +93,11 @@ class Scheduler:
         self._is_staffed = False
 
     def settle(self, now: float, unproven: Collection[str] | None = None) -> None:
-        """Reassign queues after handlers have moved or been removed. `unproven` lists the handlers on trial."""
+        """Reassign queues after handlers have moved to another source or been removed.
+
+        `unproven` lists the handlers whose new version may still be rolled back. Only a few of their tasks run at a
+        time.
+        """
         if unproven is not None:
             self.backlog.unproven = unproven
         self._upkeep.activate_needed_pools()
@@ -99,7 +111,10 @@ class Scheduler:
     def source(self, runner: int) -> Source | None:
         """Return the source that a runner has loaded, or `None` if the runner is gone."""
         found = self._runners.get(runner)
-        return None if found is None else found[0].source
+        if found is None:
+            return None
+        pool, _ = found
+        return pool.source
 
     def arrived(self, source: Source, slots: int, now: float) -> int:
         """Add a ready remote runner and return its number. Call `gone` when it leaves."""
@@ -123,7 +138,7 @@ class Scheduler:
         pool, load = self._runners[runner]
         if load.state is RunnerState.STARTING:
             load.state = RunnerState.READY
-        pool.failed_starts, pool.start_at_s = 0, 0.0  # the source loads again, so reset the backoff
+        pool.failed_starts, pool.start_at_s = 0, 0.0  # the source has loaded, so reset the restart backoff
         self.settle(now)
         self._is_staffed = False
 
@@ -136,7 +151,7 @@ class Scheduler:
             self.returned(runner, batch.open_numbers(), now)
         del self._runners[runner]
         last = load.last_ended
-        if last is not None and load.state is RunnerState.READY:
+        if last is not None and load.state is RunnerState.READY:  # an unexpected exit; blame the last handler
             pool.lanes[last.lane].charge(last.queue.handler, DEATH_COST_S)
         self._upkeep.gone(pool, load, now, early=early, why=why)
         self._is_staffed = False
@@ -144,7 +159,11 @@ class Scheduler:
     def heartbeat(
         self, runner: int, rss_bytes: int, probe_s: float, now: float, *, stuck: int = 0, abandoned: int = 0
     ) -> None:
-        """Handle a heartbeat, which arrives twice per second. `stuck` is the task that blocks the event loop, or 0."""
+        """Handle a heartbeat, which arrives twice per second.
+
+        `probe_s` is the runner's wait for the GIL. `stuck` is the number of the task that blocks its event loop, or 0.
+        `abandoned` counts the tasks that ignored an interrupt and are still running.
+        """
         if runner not in self._runners:
             return
         pool, load = self._runners[runner]
@@ -161,7 +180,8 @@ class Scheduler:
     def retire(self, runner: int, why: str, now: float) -> None:
         """Let a runner finish its tasks and exit."""
         if runner in self._runners:
-            self._upkeep.retire(self._runners[runner][1], why, now)
+            _, load = self._runners[runner]
+            self._upkeep.retire(load, why, now)
             self._is_staffed = False
 
     # Tasks.
@@ -174,6 +194,7 @@ class Scheduler:
         if runner not in self._runners:
             return [None] * len(numbers)
         pool, load = self._runners[runner]
+        # Each group is a batch, those of its tasks that ended (`part`), and whether they were its last.
         groups = load.close(numbers)
         try:
             for batch, part, is_over in groups:
@@ -187,6 +208,7 @@ class Scheduler:
             for batch, _, is_over in groups:
                 if batch is not None and is_over:
                     batch.forget()
+        # Join the parts. A single part is returned without copying it.
         return groups[0][1] if len(groups) == 1 else [task for _, part, _ in groups for task in part]
 
     def returned(self, runner: int, numbers: Sequence[int], now: float) -> list[Task]:
@@ -212,21 +234,22 @@ class Scheduler:
     def measured(
         self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float, *, timed_out: int = 0
     ) -> None:
-        """Record `count` finished runs, of which `samples` were measured."""
+        """Record `count` finished runs, of which `samples` were measured, and update the label and adaptive limit."""
         self.tally.ran(handler, samples, count)
         self._apply_label_changes(self.labels.observe(handler, kind, samples, count, now), now)
         queue = self.backlog.find(handler, kind)
         if queue is None:
             return
-        if queue.is_unknown:
+        if queue.is_unknown:  # it had too few measurements for a label
             self.backlog.update_known(queue, now)
         if queue.form is not Form.PROCESS:
             pool = self.backlog.pool_of(queue)
+            # True if the queue's adaptive concurrency limit has changed.
             if self._upkeep.measured(pool, queue, samples, count, timed_out, now):
                 self.backlog.release_handler(handler, now)
 
     def inspect_running(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
-        """Inspect a runner's running tasks, given as `(number, start time)` pairs."""
+        """Look for overlong tasks among a runner's running ones, given as `(number, start time)` pairs."""
         if runner in self._runners:
             pool, load = self._runners[runner]
             spares, running_long = pool.spares, pool.running_long
@@ -243,7 +266,7 @@ class Scheduler:
         return self.backlog.take()
 
     def find(self, seqs: Collection[int]) -> list[tuple[int, int]]:
-        """Return `(runner, number)` for each of these tasks that is in a runner."""
+        """Return `(runner, number)` for each of these tasks that is in a runner. A `seq` is the caller's task ID."""
         return [
             (runner, number)
             for runner, (_, load) in self._runners.items()
@@ -318,7 +341,7 @@ class Scheduler:
         if not self._is_stopping:
             if not self._is_staffed or self.backlog.needs_runners or now >= self._upkeep.start_s:
                 self._is_staffed, self.backlog.needs_runners = True, False
-                self._upkeep.staff(now)
+                self._upkeep.staff(now)  # decides which runners to start or resize; new ones are indexed below
                 for pool in self.pools.values():
                     for number, load in pool.runners.items():
                         self._runners.setdefault(number, (pool, load))
@@ -334,6 +357,7 @@ class Scheduler:
         return self._runner_number
 
     def _apply_label_changes(self, changes: Sequence[Label], now: float) -> None:
+        """Move the affected queues to their new lanes, and keep the labels for `label_changes`."""
         for label in changes:
             self._changed[label.handler, label.kind] = label
             self.backlog.relabel(label.handler, label.kind, now)
@@ -360,11 +384,17 @@ class Scheduler:
 
     def numbers(self, runner: int) -> list[int]:
         """Return the numbers of a runner's unfinished tasks, in ascending order."""
-        return [number for number, _ in self._runners[runner][1].tasks()] if runner in self._runners else []
+        if runner not in self._runners:
+            return []
+        _, load = self._runners[runner]
+        return [number for number, _ in load.tasks()]
 
     def runs_batch_handler(self, runner: int) -> bool:
         """Return whether a runner's unfinished tasks are those of one call of a batch handler."""
-        return runner in self._runners and any(batch.is_call for batch in self._runners[runner][1].batches)
+        if runner not in self._runners:
+            return False
+        _, load = self._runners[runner]
+        return any(batch.is_call for batch in load.batches)
 
     def task(self, number: int) -> Task | None:
         """Return the task with this number, or `None` if it is not in a runner."""

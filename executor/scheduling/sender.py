@@ -6,6 +6,11 @@ measured yet, get slots as if they were long, but a few of them (*probes*) may r
 
 Tasks are *brief* if several fit into a batch of about 2 ms. When no slot is free, one batch of brief tasks is sent
 ahead, so that the runner need not wait for its next batch. Nothing is sent behind a batch that is not brief.
+
+A *runner* is a worker process or a remote worker, and a *pool* is a group of equivalent runners. A pool has four
+*lanes* (CPU or I/O, short or long), each with a heap of handler queues. A `QueueKey` is an entry of that heap: a tuple
+that sorts by priority level, then by the run time that the handler has been *charged* so far, then by age. `key[QUEUE]`
+is its queue.
 """
 
 from __future__ import annotations
@@ -27,7 +32,7 @@ ESTIMATE_UNKNOWN_S = 0.01  # charged for an unmeasured task, and corrected when 
 
 
 class Sender:
-    """Numbers batches and maintains the counts of pools and handlers.
+    """Takes batches from the backlog, numbers their tasks, and appends the instructions to `out`.
 
     Attributes:
         uses_admission: The caller offers tasks by `Capacity`, so each queued long task has been promised a slot. Short
@@ -36,7 +41,7 @@ class Sender:
 
     def __init__(self, labels: Labels, backlog: Backlog, tally: RunTally, out: list[Instruction]) -> None:
         self._labels, self._backlog, self._tally, self._out = labels, backlog, tally, out
-        self._number = 0
+        self._number = 0  # the number of the last task that was sent
         self.uses_admission = False
 
     def fill(self, pool: Pool, now: float) -> None:
@@ -50,10 +55,12 @@ class Sender:
                 runner = pool.pick_runner(is_long=is_long)
                 assert runner is not None, "a pool with a free slot has a runner for it"
                 if is_long and pool.form is Form.PROCESS and not runner.is_long:
+                    # A process that runs long tasks gets a lower CPU priority.
                     runner.is_long = True
                     self._out.append(Renice(runner=runner.number))
                 self._send(pool, runner, key[QUEUE], pool.free, now)
             else:
+                # No slot is free, so try to queue a brief batch behind a running one.
                 runner = pool.pick_runner_to_send_ahead()
                 if runner is None or (self.uses_admission and self._needs_free_slot(pool, now)):
                     return
@@ -63,6 +70,7 @@ class Sender:
                 self._send(pool, runner, key[QUEUE], pool.slots, now)
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
+        """Return the queue that gets the pool's next free slot."""
         long = self._best_long(pool, now) if pool.may_start_long() else None
         if long is not None and (pool.running_long == 0 or self.uses_admission):
             return long
@@ -81,6 +89,7 @@ class Sender:
         return best
 
     def _best_short(self, pool: Pool, now: float) -> QueueKey | None:
+        """Return the next queue in the short lanes. Unknown queues compete only while they may have a slot."""
         best: QueueKey | None = None
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
@@ -90,9 +99,10 @@ class Sender:
                     unknown = self._backlog.best(lane, now, unknown=True)
                 elif pool.may_probe():
                     unknown = self._backlog.best(lane, now, unknown=True, probe=True)
+                first = known
                 if known is None or (unknown is not None and unknown < known):
-                    known = unknown
-                best = _older(best, known)
+                    first = unknown
+                best = _older(best, first)
         return best
 
     def _next_brief(self, pool: Pool, now: float) -> QueueKey | None:
@@ -119,10 +129,11 @@ class Sender:
             tasks_min = int(BATCH_WORK_MIN_S / mean_s) if mean_s else 1
             tasks_max = min(tasks_max, max(share, tasks_min, 1))
             if pool.form is not Form.PROCESS:
+                # Here each task counts against the concurrency limits. In a `PROCESS` runner, a batch counts once.
                 free = min(self._backlog.uses[queue.handler].free(queue), self._backlog.lane_free(queue.lane))
                 tasks_max = max(1, min(tasks_max, free))
         use = self._backlog.uses[queue.handler]
-        if use.rate is not None:
+        if use.rate is not None:  # each task needs a token of the rate limit
             tasks_max = max(1, min(tasks_max, int(use.tokens)))
         tasks, queued_s = lane.take(queue, tasks_max, now)
         estimate_s = len(tasks) * (ESTIMATE_UNKNOWN_S if mean_s is None else mean_s)
@@ -153,16 +164,17 @@ class Sender:
         """Record that `tasks` tasks of a batch have ended. The batch's last task frees its slot."""
         if is_over:
             pool.vacate(runner, batch)
+            # Correct the estimate that was charged when the batch was sent.
             used_s = now - batch.began_s
             pool.lanes[batch.lane].charge(batch.queue.handler, used_s - batch.estimate_s)
             if runner.slots == 1 and runner.batches:
-                runner.batches[0].began_s = now
+                runner.batches[0].began_s = now  # the batch that was sent ahead starts now
         self._backlog.update_loads(pool, batch)
         self._backlog.ended(batch, tasks, now, is_over=is_over)
 
 
 def _older(one: QueueKey | None, other: QueueKey | None) -> QueueKey | None:
-    """Choose between two lanes' keys by level and then age. Served seconds are comparable only within a lane."""
+    """Choose between two lanes' keys by level and then age. Charged run time is comparable only within a lane."""
     if one is None or other is None:
         return other if one is None else one
     return one if (one[LEVEL], one[QUEUED_S]) <= (other[LEVEL], other[QUEUED_S]) else other

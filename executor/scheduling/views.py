@@ -1,4 +1,9 @@
-"""Read-only views of the scheduler: the room of each lane, and statistics of lanes and runners."""
+"""Read-only views of the scheduler: the room of each lane, and statistics of lanes and runners.
+
+A *lane* is one of four classes of tasks: CPU or I/O, short or long. Its *room* is the number of additional tasks that
+it wants. A *runner* is a worker process or a remote worker, and a *pool* is a group of runners that have loaded the
+same *source* (set of handlers). `Form.PROCESS` pools serve the CPU lanes, and all other pools are I/O pools.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,8 @@ def slots(pools: Pools) -> dict[Lane, int]:
     I/O pools serve the I/O lanes, and all lanes of sources that have no other runners. While no I/O pool is in use, the
     I/O lanes report the slots of the CPU lanes. Long tasks in processes share one limit across all sources.
     """
-    short = long = io_short = io_long = long_elsewhere = 0
+    short = long = io_short = io_long = 0
+    long_elsewhere = 0  # slots for long CPU tasks in I/O pools
     for pool in pools.values():
         if not pool.is_used:
             continue
@@ -31,6 +37,7 @@ def slots(pools: Pools) -> dict[Lane, int]:
         else:
             io_short += pool.slots
             io_long += pool.long_slots
+            # Such a source has only this type of runner, so its CPU tasks run here too.
             if pool.source.form is not None or pool.source.is_remote:
                 short += pool.slots
                 long_elsewhere += pool.long_slots
@@ -39,7 +46,10 @@ def slots(pools: Pools) -> dict[Lane, int]:
 
 
 def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
-    """Return how many more tasks each lane wants, or 0 for a paused lane. Called in every turn of the executor."""
+    """Return how many more tasks each lane wants, or 0 for a paused lane. Called in every turn of the executor.
+
+    *Blocked* tasks are queued but cannot start, because of a pause or a limit.
+    """
     lane_slots = slots(pools)
     queued, blocked = _ZEROS.copy(), _ZEROS.copy()
     for pool in pools.values():
@@ -66,6 +76,7 @@ def lane_statistics(
     backlog_s, waits_since_s = dict.fromkeys(Lane, 0.0), dict.fromkeys(Lane, 0.0)
     for queue in backlog.queues():
         if stored_s := queue.stored_s:
+            # Keep the earliest time at which a queued task was stored. 0.0 means that there is none yet.
             waits_since_s[queue.lane] = min(stored_s, waits_since_s[queue.lane] or stored_s)
         mean_s = labels.mean_s(queue.handler, queue.kind)
         backlog_s[queue.lane] += queue.queued * (demand.MEAN_UNKNOWN_S if mean_s is None else mean_s)

@@ -41,11 +41,14 @@ class ControlGroups:
             mounts = (proc / "mountinfo").read_text().splitlines()
         except OSError:
             groups = mounts = []
+        # Map each controller to this process's group. A line is "ID:CONTROLLERS:PATH", and v2's controller is "".
         paths = {name: path for _, names, path in (line.split(":", 2) for line in groups) for name in names.split(",")}
-        self._unified: list[Path] = []
-        self._memory: list[tuple[Path, _Files]] = []
-        self._cpu: list[Path] = []
+        # Each list holds the directories (*levels*) of this process's group and its parents, innermost first.
+        self._unified: list[Path] = []  # v2
+        self._memory: list[tuple[Path, _Files]] = []  # both versions
+        self._cpu: list[Path] = []  # v1
         for controllers, root, mount_point in map(_parse_mount, mounts):
+            # One list for each controller of this mount. They share a hierarchy, so the first stands for all.
             levels = [
                 list(_group_and_parents(root, mount_point, paths[name])) for name in sorted(controllers & paths.keys())
             ]
@@ -97,6 +100,7 @@ def _parse_mount(line: str) -> tuple[frozenset[str], str, Path]:
     root, mount_point = before.split()[3:5]
     kind, _, options = after.split(maxsplit=2)
     controllers = {"cgroup": frozenset(options.split(",")), "cgroup2": frozenset({""})}.get(kind, frozenset())
+    # The kernel writes spaces and other special characters as octal escapes.
     unescaped = re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), mount_point)
     return controllers, root, Path(unescaped)
 

@@ -29,7 +29,7 @@ class Gauges:
         self._share = 0.0
 
     def memory_share(self, runners_bytes: int) -> float:
-        """Return the fraction of the memory limit that this process and its runners use.
+        """Return the fraction of the memory limit that this process and its workers (`runners_bytes` of RSS) use.
 
         The machine and each control group have a limit, and the largest fraction is returned. Usage is the smaller of
         two values: the processes' total RSS, which counts shared pages repeatedly, and all memory in use, which

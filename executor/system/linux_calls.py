@@ -44,8 +44,8 @@ def kill_process(pid: int, descriptor: int) -> None:
 class ProcessEnds:
     """Creates descriptors that become readable when a child or the parent of this process exits.
 
-    Without pidfd support, a descriptor is a pipe whose write end `look` closes. Such a pipe also becomes readable when
-    this process exits.
+    Without pidfd support, a descriptor is the read end of a pipe. `look` polls the processes and closes the write end
+    after an exit, which makes the pipe readable. Such a pipe also becomes readable when this process exits.
     """
 
     def __init__(self) -> None:
@@ -53,6 +53,7 @@ class ProcessEnds:
         self._pipes: dict[int, int] = {}  # write ends, by pid
 
     def descriptor(self, pid: int) -> int:
+        """Return a pidfd for the process, or a pipe if the system has no pidfds."""
         try:
             return pidfd_open(pid)
         except OSError as error:
@@ -74,7 +75,7 @@ class ProcessEnds:
 
     def _has_ended(self, pid: int) -> bool:
         if pid == self._parent:
-            return os.getppid() != pid
+            return os.getppid() != pid  # an orphan gets a new parent
         return os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
 
 
@@ -83,6 +84,7 @@ def _libc() -> ctypes.CDLL:
 
 
 def _checked(descriptor: int) -> int:
+    """Return the result of a C call, or raise `OSError` if it failed."""
     if descriptor < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return descriptor

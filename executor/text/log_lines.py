@@ -19,6 +19,8 @@ STANDARD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "
 
 
 class LoggedTask(NamedTuple):
+    """The task that wrote a log record."""
+
     handler: str
     key: int
     attempt: int
@@ -28,6 +30,8 @@ class LoggedTask(NamedTuple):
 
 
 class TextLines(logging.Formatter):
+    """Formats a record as text, with its task before the message and with control characters escaped."""
+
     def format(self, record: logging.LogRecord) -> str:
         return printable(super().format(record))
 
@@ -39,6 +43,8 @@ class TextLines(logging.Formatter):
 
 
 class JsonLines(logging.Formatter):
+    """Formats a record as one line of JSON."""
+
     def format(self, record: logging.LogRecord) -> str:
         fields: dict[str, object] = {
             "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
@@ -49,6 +55,7 @@ class JsonLines(logging.Formatter):
         task = getattr(record, "task", None)
         if isinstance(task, LoggedTask):
             fields |= task._asdict()
+        # Add the attributes that came from `extra`, without overwriting the fields above.
         fields |= {
             name: value for name, value in vars(record).items() if name not in STANDARD_ATTRIBUTES | fields.keys()
         }

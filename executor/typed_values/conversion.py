@@ -1,7 +1,8 @@
-"""Converts plain values to the types that an annotation names.
+"""Converts plain values (dicts, lists and scalars) to the types that an annotation names, such as dataclasses.
 
-Only the annotation chooses a class; the data never does. The input is either the result of `flattening.py` or JSON, in
-which dates, decimals and UUIDs are text. A pydantic model validates its own fields, and pydantic is never imported.
+Only the annotation chooses a class; the data never does. The input is either a task argument in which each
+*model* (an instance of a dataclass or pydantic class) was replaced by a dict, or JSON, in which dates, decimals and
+UUIDs are text. A pydantic model validates its own fields, and pydantic is never imported.
 """
 
 from __future__ import annotations
@@ -117,6 +118,7 @@ class _Converter:
     variables: Mapping[object, tuple[_Converter, object]]
 
     def convert(self, value: Any, annotation: Any, path: str) -> Any:
+        """Convert `value` to `annotation`, or raise `_Mismatch`. `path` locates the value in error messages."""
         if annotation is type(value) or annotation is Any or annotation is object:
             return value
         kind, type_args = get_origin(annotation) or annotation, get_args(annotation)
@@ -161,6 +163,7 @@ class _Converter:
         members = tuple(one for one in members if one is not NoneType)
         if len(members) == 1:
             return self.convert(value, members[0], path)
+        # If some models have exactly the dict's keys as their fields, try only those.
         same_fields = [one for one in members if type(value) is dict and _field_names(one) == value.keys()]
         fits, reasons = [], []
         for member in same_fields or members:
@@ -174,7 +177,8 @@ class _Converter:
         if len(models) > 1:
             names = " and ".join(_name(member) for member, _ in models)
             raise PayloadError(f"{path} fits both {names}; tell them apart with a field that is a Literal")
-        return (models or fits)[0][1]
+        _, converted = (models or fits)[0]  # prefer the model, and otherwise the first member that fits
+        return converted
 
     def _pydantic_model(self, value: object, kind: Any, path: str) -> Any:
         with _errors_as_mismatch(kind, path):  # not strict, because tuples, sets and enums arrive in their plain form
@@ -183,6 +187,7 @@ class _Converter:
             )
 
     def _class_with_fields(self, value: Any, kind: Any, path: str) -> Any:
+        """Build a dataclass, `TypedDict` or named tuple from a dict. A named tuple also accepts a list."""
         annotations = _annotations(kind)
         if _is_named_tuple(kind) and type(value) is list and len(value) <= len(kind._fields):
             value = dict(zip(kind._fields, value, strict=False))
@@ -191,7 +196,8 @@ class _Converter:
         if unknown := [name for name in value if name not in annotations]:
             raise _Mismatch(f"{path}: {_name(kind)} has no field {unknown[0]!r:.100}")
         for name in sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
-            if get_origin(annotations[name]) is not NotRequired:  # a TypedDict misreads a postponed NotRequired
+            # With postponed annotations, a TypedDict lists its `NotRequired` keys as required too.
+            if get_origin(annotations[name]) is not NotRequired:
                 raise _Mismatch(f"{path}: the field {name!r} of {_name(kind)} is missing")
         init_values = {
             name: self.convert(value[name], one, f"{path}.{name}") for name, one in annotations.items() if name in value
@@ -226,6 +232,7 @@ class _Converter:
     def _collection(self, value: object, kind: type, type_args: tuple[Any, ...], path: str) -> Any:
         if type(value) is not list:
             raise _expected(kind, value, path)
+        # Get one annotation per item. Only a fixed-length tuple has them already.
         if kind is not tuple or not type_args or type_args[-1] is Ellipsis:
             type_args = (type_args[0] if type_args else Any,) * len(value)
         elif len(type_args) != len(value):
@@ -236,14 +243,17 @@ class _Converter:
 
 
 def _scalar(value: Any, kind: type, path: str) -> Any:
+    """Convert a value to an enum, or to a class that has neither fields nor items."""
     if issubclass(kind, Enum):
         with suppress(ValueError, TypeError):
             return kind(value)
         return _choice(value, tuple(kind), path)
-    is_narrower = type(value) is datetime and kind is date  # a subclass, but it does not compare with a date
-    if getattr(kind, "_is_protocol", False) or (isinstance(value, kind) and not is_narrower):
+    # `datetime` is a subclass of `date`, but is not accepted as one because the two cannot be compared.
+    is_datetime_for_date = type(value) is datetime and kind is date
+    if getattr(kind, "_is_protocol", False) or (isinstance(value, kind) and not is_datetime_for_date):
         return value
     parser = _PARSERS.get((kind, type(value)))
+    # Subclasses of the basic types, paths and IP addresses are built by calling the class with the value.
     is_subclass = type(value) in (str, bytes, int, float) and issubclass(kind, type(value)) and kind is not bool
     if is_subclass or (type(value) is str and (issubclass(kind, PurePath) or kind.__module__ == "ipaddress")):
         parser = kind
@@ -317,6 +327,7 @@ def unresolved(owner: str, error: Exception) -> PayloadError:
 
 
 def _field_names(annotation: Any) -> abc.Set[str] | None:
+    """Return the field names of a model class, or `None` for any other annotation."""
     kind = get_origin(annotation) or annotation
     if not is_model_class(kind):
         return None

@@ -45,7 +45,7 @@ def flatten(value: Any, depth: int = 0) -> object:
         return {_key(name): flatten(one, depth + 1) for name, one in value.items()}
     if isinstance(value, Set | list | tuple):
         return [flatten(one, depth + 1) for one in value]
-    return nearest_value(value)
+    return nearest_value(value)  # for example, a path becomes text
 
 
 def _fields(model: Any) -> object:
@@ -58,6 +58,7 @@ def _fields(model: Any) -> object:
 
 
 def _key(name: object) -> object:
+    """Flatten a mapping key to text or an integer. Any other key is left for the encoder to reject."""
     plain = flatten(name)
     if isinstance(plain, UUID | Decimal | date):
         return str(plain)

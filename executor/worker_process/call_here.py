@@ -2,6 +2,10 @@
 
 In the main thread, a timer signal interrupts the handler, as in a worker. In other threads and on Windows, a timer
 thread raises an asynchronous exception instead, which cannot interrupt a blocking system call.
+
+A `HandlerCall` holds a handler's function and options, and decodes its arguments. A *batch handler* takes the arguments
+of many tasks in one call, and returns a result or an exception for each. A *check* is a function that tells whether a
+task's effect has already happened; it is run like a handler.
 """
 
 from __future__ import annotations
@@ -28,13 +32,8 @@ from quorate.executor.worker_process.reporting.batch_outcomes import failed_call
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
 TIMER_MIN_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
-FAILURES = (
-    Exception,
-    SystemExit,
-    TimeLimitExceeded,
-    TaskCancelled,
-    AlreadyMarked,
-)  # KeyboardInterrupt and other interrupts of the test itself propagate
+# The exceptions that become a task's outcome. KeyboardInterrupt and other interrupts of the test itself propagate.
+FAILURES = (Exception, SystemExit, TimeLimitExceeded, TaskCancelled, AlreadyMarked)
 
 
 def run_here(task: Task) -> Outcome:
@@ -90,6 +89,8 @@ async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
 
 
 def _batch_ended(call: HandlerCall, tasks: Sequence[Task], returned: object) -> list[Outcome]:
+    """Return one outcome per task from the return value of a batch handler."""
+
     def outcome(task: Task, value: object) -> Outcome:
         if isinstance(value, BaseException):
             return _failed(call, task, value)
@@ -102,6 +103,7 @@ def _batch_ended(call: HandlerCall, tasks: Sequence[Task], returned: object) -> 
 
 
 def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException) -> list[Outcome]:
+    """Return the same failure for every task, because the batch handler raised `error`."""
     failed = failed_call(call, error, TimeLimitExceeded if isinstance(error, TimeLimitExceeded) else None, len(tasks))
     return [failed._replace(seq=task.seq, key=task.key) for task in tasks]
 
@@ -112,7 +114,7 @@ def _prepare(task: Task) -> tuple[HandlerCall, Context]:
 
 
 def _context(task: Task) -> Context:
-    lost = max(0, task.attempt - 1 - task.answered)
+    lost = max(0, task.attempt - 1 - task.answered)  # earlier attempts that never reported an outcome
     return Context(
         key=task.key,
         attempt=task.attempt,
@@ -125,8 +127,8 @@ def _context(task: Task) -> Context:
 
 
 def _failed(call: HandlerCall | None, task: Task, error: BaseException) -> Outcome:
-    why = type(error) if isinstance(error, (TimeLimitExceeded, TaskCancelled)) else None
-    status, text, trace, fault = describe_failure(task.handler, call, error, task.arguments, why)
+    interrupt = type(error) if isinstance(error, (TimeLimitExceeded, TaskCancelled)) else None
+    status, text, trace, fault = describe_failure(task.handler, call, error, task.arguments, interrupt)
     return Outcome(task.seq, task.key, status, error=text, traceback=trace, fault=fault)
 
 
@@ -155,7 +157,8 @@ def _run_coroutine(coroutine: Awaitable[Any]) -> Any:
         return await coroutine
 
     if "django.db" in sys.modules and asyncio._get_running_loop() is None:
-        return copy_context().run(sys.modules["asgiref.sync"].async_to_sync(run))  # it copies context variables back
+        # Use a copy of the context, because `async_to_sync` writes context variables back to its caller.
+        return copy_context().run(sys.modules["asgiref.sync"].async_to_sync(run))
     return in_new_loop(coroutine)
 
 
@@ -183,6 +186,7 @@ def _timeout_error(name: str, limit_s: float) -> TimeLimitExceeded:
 
 @contextmanager
 def _interrupted_after(limit_s: float | None, name: str) -> Iterator[None]:
+    """Raise `TimeLimitExceeded` in the `with` block after `limit_s`. `name` is the handler, for the message."""
     if limit_s is None:
         yield
         return
@@ -191,6 +195,7 @@ def _interrupted_after(limit_s: float | None, name: str) -> Iterator[None]:
         with (_timeout_by_signal if has_timer else _timeout_by_thread)(limit_s):
             yield
     except TimeLimitExceeded as error:
+        # The timers raise the exception without a message, so add one.
         raise (error if error.args else _timeout_error(name, limit_s)) from None
 
 
@@ -215,6 +220,7 @@ def _timeout_by_signal(limit_s: float) -> Iterator[None]:
 
 @contextmanager
 def _timeout_by_thread(limit_s: float) -> Iterator[None]:
+    """Enforce the limit with a timer thread. The lock keeps it from raising after the block has ended."""
     thread, lock, is_running, has_fired = threading.get_ident(), threading.Lock(), True, False
 
     def fire() -> None:

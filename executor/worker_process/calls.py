@@ -2,6 +2,10 @@
 
 `Calls.find` caches the lookup for each handler and kind. A call that cannot be made, because of an unknown name or
 undecodable arguments for example, raises `InvalidCall` with a message for the submitter.
+
+A *kind* is an optional name for a subset of a handler's tasks that is measured separately. A *check* is a function that
+tells whether a task's effect has already happened; it is called like a handler. A *submitted function* is a plain
+function that was passed to `Executor.submit`. A `Fault` holds the facts about a failure that the retry policy needs.
 """
 
 from __future__ import annotations
@@ -53,7 +57,7 @@ class UnknownHandler(InvalidCall):
 
 
 class LeaseNotHeld(InvalidCall):
-    """The task did not start, because the node does not hold its lease."""
+    """The task did not start, because the node's lease (its time-limited right to run the task) has ended."""
 
 
 class TaskExpired(InvalidCall):
@@ -61,7 +65,7 @@ class TaskExpired(InvalidCall):
 
 
 class UnfinishedWork(InvalidCall):
-    """The handler returned work that has not run and that the worker cannot run."""
+    """The handler returned work that has not run and that the worker cannot run, such as a list of coroutines."""
 
 
 class HandlerCall:
@@ -94,6 +98,7 @@ class HandlerCall:
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
         """Return the call's arguments, which stay encoded for a foreign handler. Raises `InvalidCall`."""
         if self.interrupt is not None:
+            # A foreign handler gets the plain msgpack data, without the time zone names that may accompany it.
             return (split_zones(context.fields[ARGUMENTS])[0], context), _NO_KWARGS
         return self.arguments(context.fields[ARGUMENTS], context.make)
 
@@ -103,7 +108,7 @@ class HandlerCall:
         if self.registered.wants_context:
             if not self._has_context(args, kwargs):
                 self._add_context(args, kwargs, context())
-            elif self.registered.is_declared:
+            elif self.registered.is_declared:  # only a function without `@handler` may get its own `context`
                 raise InvalidCall(
                     f"{self.handler}: the 'context' argument is supplied by the worker; do not pass it when you submit "
                     "the task"
@@ -116,8 +121,9 @@ class HandlerCall:
         return Call(tuple(args), kwargs, context)
 
     def _decoded(self, encoded: bytes) -> tuple[list[Any], dict[str, Any]]:
+        """Decode the arguments, and convert them to their annotated types where needed. Raises `InvalidCall`."""
         try:
-            args, kwargs, typed = decode_call(encoded)
+            args, kwargs, typed = decode_call(encoded)  # `typed` lists the arguments that held a dataclass or model
             if typed or self.types.converts_all:
                 self.types.convert(args, kwargs, typed)
         except PayloadError as error:
@@ -133,6 +139,7 @@ class HandlerCall:
             kwargs["context"] = context
 
     def _has_context(self, args: list[Any], kwargs: dict[str, Any]) -> bool:
+        """Return whether the submitter's arguments already include a value for `context`."""
         if self._is_context_positional_only:
             return False
         if self.registered.is_declared or "context" in kwargs or self.registered.signature is None:
@@ -145,6 +152,7 @@ class HandlerCall:
     def mismatch(self, error: BaseException, encoded: bytes) -> str | None:
         """Return a message if `error` was caused by arguments that do not match the signature, or else `None`."""
         signature = self.registered.signature if self.batch is None else None
+        # A traceback that reaches the handler's code means that the call itself was valid.
         if type(error) is not TypeError or signature is None or _handler_traceback(error) is not None:
             return None
         try:
@@ -210,6 +218,7 @@ class Calls:
         return call
 
     def _registered(self, handler: str) -> RegisteredHandler:
+        """Look the name up as a handler, then as a handler's check, and then as a submitted function."""
         registered = self._handlers.get(handler)
         if registered is None and (name := checked_handler(handler)) is not None:
             declared = self._handlers.get(name)
@@ -266,7 +275,7 @@ def describe_failure(
             return Status.FAILED, _error_text(str(error)), None, FINAL
     mismatch = call.mismatch(error, encoded) if call is not None else None
     if mismatch is not None:
-        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))  # another version may accept them
+        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))  # retried, as another version may accept them
     if why is TimeLimitExceeded:
         limit_s = call.timeout_s if call is not None else None
         text = f"handler {name!r} ran longer than its timeout_s of {limit_s}"

@@ -1,6 +1,9 @@
 """Wraps a check as a handler that takes the task's arguments and context, and returns the answer and reason.
 
 Timeouts and cancellations propagate, as in any handler. Every other return value or exception becomes an answer.
+
+A *check* is a function that tells whether a task's effect has already happened: done, not done or unknown. As a
+handler, it can be scheduled and run like any task.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from quorate.executor.handlers.registry import RegisteredHandler
 def check_as_handler(registered: RegisteredHandler) -> RegisteredHandler | None:
     """Return the handler's check as a separate handler, or `None` if it has no check."""
     declaration, check, foreign = registered.declaration.check_handler(), registered.check, registered.foreign
+    # A foreign handler, such as one in Java or C, brings a check that is already wrapped.
     if declaration is not None and foreign is not None and foreign.check is not None:
         return replace(registered, declaration=declaration, function=foreign.check)
     if declaration is None or check is None:

@@ -20,8 +20,8 @@ from typing import Any
 
 DJANGO = "django.db"
 
-_async_tasks: set[object] = set()
-_queued: dict[bool, Future[None]] = {}  # the latest job of each kind for the shared thread
+_async_tasks: set[object] = set()  # a token for each async task that is running
+_queued: dict[bool, Future[None]] = {}  # the shared thread's latest `_close` job, by its `only_broken`
 
 
 def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Callable[..., Any]:
@@ -62,6 +62,7 @@ def _is_installed() -> bool:
 
 
 def _close(*, only_broken: bool) -> None:
+    """Close the calling thread's connections, or with `only_broken` just those that are no longer usable."""
     # The task has had its effect, so nothing that goes wrong here may fail it. Django may not even be configured.
     with suppress(Exception):
         connections = sys.modules[DJANGO].connections
@@ -86,6 +87,6 @@ def _close_in_shared_thread() -> None:
         return
     only_broken = bool(_async_tasks)  # another task may have a cursor open
     queued = _queued.get(only_broken)
-    if queued is None or queued.running() or queued.done():
+    if queued is None or queued.running() or queued.done():  # otherwise an equal job is still waiting
         with suppress(RuntimeError):  # the process is exiting
             _queued[only_broken] = thread.submit(_close, only_broken=only_broken)

@@ -45,6 +45,7 @@ class ForkGuard:
             self._unblock()
 
     def _detach(self) -> None:
+        """In the child, close the worker's sockets, restore the default signal handlers and call `on_fork`."""
         self.is_child = True
         for each in self._sockets:
             os.close(each.detach())

@@ -13,6 +13,9 @@ For the same reasons, it is the fork server that kills a worker whose memory exc
 
 When the node is gone, the fork server gives the workers a moment to exit and kills the rest. It then executes the
 node's *last will*, an optional command, but only if the kernel confirms that all workers and the node have exited.
+
+A *lease* is the node's time-limited right to run the tasks that it has claimed. The node writes its expiry time to each
+worker's `SlotTable`, a block of shared memory in which the worker also lists its running tasks.
 """
 
 from __future__ import annotations
@@ -40,13 +43,13 @@ from quorate.executor.worker_process.main import main as run_worker
 from quorate.executor.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
-LEASE_CHECK_S = 0.25  # interval between lease checks; far below `LEASE_MARGIN_S`
+LEASE_CHECK_S = 0.25  # a lease counts as expired one second early, and this interval must be far shorter
 EXIT_TIMEOUT_S = 10.0  # time to wait for the exit of killed workers, and of a node that has closed its sockets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Child:
-    """A worker process. `number` is its runner's number, and `table` is the memory that it shares with the node."""
+    """A worker process. `number` is the node's ID for it, and `table` is the memory that it shares with the node."""
 
     number: int
     pidfd: int
@@ -87,7 +90,7 @@ class ForkServer:
             self._kill_expired_leases()
             if self._memory_bytes_max:
                 self._kill_oversized()
-            self._exits.look()
+            self._exits.look()  # polls for exits on systems without pidfds
 
     def stop_orphans(self) -> bool:
         """Wait briefly for the workers to exit, kill the rest, and return whether all are gone."""
@@ -101,6 +104,7 @@ class ForkServer:
         return not self._children
 
     def _await_exits(self, timeout_s: float) -> None:
+        """Reap workers as they exit, until none is left or `timeout_s` has passed."""
         deadline = time.monotonic() + timeout_s
         while self._children and (left_s := deadline - time.monotonic()) > 0:
             for fd, _ in self._poll.poll(min(left_s, LEASE_CHECK_S) * 1000):
@@ -149,6 +153,7 @@ class ForkServer:
             case ["memory", int(bytes_max)]:
                 self._memory_bytes_max = bytes_max
                 return True
+        # Any other request asks for a new worker. Its second item is the worker's number.
         try:
             spec = read_request(request, fds)
             table = SlotTable(mmap.mmap(spec.slots_fd, TABLE_BYTES))
@@ -159,7 +164,7 @@ class ForkServer:
         else:
             with contextlib.suppress(OSError):  # both parent and child do this, to avoid a race
                 os.setpgid(pid, pid)
-            if pid == 0:
+            if pid == 0:  # the child, which never returns from `_run_child`
                 table.close()
                 self._run_child(spec)
             if self._memory_bytes_max:
@@ -209,6 +214,7 @@ class ForkServer:
 
 
 def main(arguments: list[str]) -> int:
+    """Run the fork server. `arguments` are the socket's descriptor and, optionally, the node's original PYTHONPATH."""
     del os.environ["PYTHONPATH"]  # it pointed to the node's modules; workers get the node's original value
     if len(arguments) > 1:
         os.environ["PYTHONPATH"] = arguments[1]

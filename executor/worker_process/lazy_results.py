@@ -22,8 +22,10 @@ from quorate.executor.encoding.payload import DEPTH_MAX, PAYLOAD_BYTES_MAX
 
 # Not every iterator: reading a returned database cursor or file could fail a task whose work is complete.
 _LAZY_ITERATORS = (Generator, map, filter, starmap)
+# The types of ordinary results, which are returned without further inspection.
 _DATA = frozenset({type(None), bool, int, float, str, bytes, list, tuple, dict})
 _ITEMS_KEPT_MAX = PAYLOAD_BYTES_MAX  # more items cannot fit into a result, which is then reported as too large
+# Like a function, a return value of one of these types is work that nothing has called.
 _NEVER_CALLED = (partial, contextlib.ContextDecorator, contextlib.AsyncContextDecorator)
 
 _thread = threading.local()
@@ -71,11 +73,12 @@ def unfinished_work(value: object) -> str | None:
     pending = list(_pending(value, 0, set()))
     for each in pending:
         if inspect.iscoroutine(each):
-            each.close()
+            each.close()  # avoids the "never awaited" warning
     return f"a {type(value).__name__} with an unfinished {type(pending[0]).__name__} in it" if pending else None
 
 
 def _finish(value: Any) -> Any:
+    """Run a lazy value to completion and return its result. Iterators become lists."""
     if isinstance(value, _LAZY_ITERATORS):
         return _collect(value)
     if isinstance(value, Future):
@@ -87,7 +90,8 @@ def _finish(value: Any) -> Any:
 
 async def _finish_async(value: Any) -> Any:
     while inspect.isawaitable(value) or isinstance(value, Future):
-        awaited, value = value, await (asyncio.wrap_future(value) if isinstance(value, Future) else value)
+        awaited = value
+        value = await (asyncio.wrap_future(value) if isinstance(value, Future) else value)
         if value is awaited:  # the models of some ORMs are awaitable and return themselves
             break
     if isinstance(value, AsyncGenerator):
@@ -111,6 +115,7 @@ def _keep(items: list[Any], item: object) -> None:
 
 
 def _pending(value: object, depth: int, seen: set[int]) -> Iterator[object]:
+    """Yield the unfinished coroutines, iterators and futures in a value and its nested collections."""
     if isinstance(value, Mapping | Set | list | tuple):
         if depth < DEPTH_MAX and id(value) not in seen:
             seen.add(id(value))

@@ -1,11 +1,12 @@
 """Ends the worker process if a task runs past the end of its lease.
 
-The node keeps renewing the lease's expiry time in the shared slot table. If the node is suspended or partitioned, the
-renewals stop, and the process exits before another node can take the task over.
+A *lease* is the node's time-limited right to run the tasks that it has claimed. The node keeps renewing its expiry time
+in the *slot table*, shared memory that also has a row for each running task. If the node is suspended or partitioned,
+the renewals stop, and the process exits before another node can take the task over.
 
-The watch has its own thread, because the side thread may be blocked on a socket that a suspended node does not read.
-The thread starts with the first task that has a lease. If C code holds the GIL and blocks this thread too, the fork
-server kills the process.
+The watch has its own thread, because the thread that talks to the node may be blocked on a socket that a suspended node
+does not read. It starts with the first task that has a lease. If C code holds the GIL and blocks this thread too, the
+worker's parent process (the fork server) kills it.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import time
 from quorate.executor.ipc.slot_table import SlotTable
 from quorate.executor.worker_process.calls import LeaseNotHeld
 
-LEASE_CHECK_S = 0.2  # interval between lease checks; far below `LEASE_MARGIN_S`
+LEASE_CHECK_S = 0.2  # a lease counts as expired one second early, and this interval must be far shorter
 LEASE_EXPIRED_EXIT_CODE = 72
 
 

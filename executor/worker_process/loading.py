@@ -1,4 +1,8 @@
-"""Loads the handlers of a source into a worker process."""
+"""Loads the handlers of a source into a worker process.
+
+A *source* describes the code that a worker runs. Its `parts` are Python modules, jars, C libraries or HTTP services,
+depending on its `kind`. A *check* is a handler's function that tells whether a task's effect has already happened.
+"""
 
 from __future__ import annotations
 
@@ -55,12 +59,12 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
             importlib.import_module(module)
         except BaseException as error:
             raise HandlerLoadError(f"handler module {module!r} cannot be loaded: {reason(error)}") from error
-    for hook in load_hooks():
+    for hook in load_hooks():  # callbacks that the imported modules registered, which may declare more handlers
         try:
             hook()
         except BaseException as error:
             raise HandlerLoadError(f"handlers cannot be loaded by {qualified_name(hook)}: {reason(error)}") from error
-    found = RunnableHandlers()
+    found = RunnableHandlers()  # a live view of the handlers that are declared in this process
     if source.parts and not found:
         raise HandlerLoadError(
             f"no handler is declared in {', '.join(source.parts)}; decorate a function with @handler"

@@ -3,6 +3,11 @@
 Signals, streams and the side thread are set up first, so that the process survives whatever user modules do on import.
 The worker then loads its handlers, runs the start hooks and sends its hello. At shutdown, started tasks finish and are
 reported, and then the stop hooks run.
+
+The *fork server* is the node's helper process for forking. The *side thread* serves the `control` socket, which carries
+commands and heartbeats; the `data` socket carries tasks and results. The *hello* tells the node which handlers were
+loaded. The *form* is the object that runs the tasks: one at a time, in threads or in an event loop. The `SlotTable` is
+shared memory from which the node sees which tasks are running.
 """
 
 from __future__ import annotations
@@ -65,7 +70,7 @@ def main(spec: WorkerSpec) -> int:
     side = SideThread(control, failures.report)
     try:
         handlers = load(spec.source)
-        task_log.join()
+        task_log.join()  # adapts log capture to any logging configuration in the handler modules
         services = Services(
             data=data,
             table=table,
@@ -77,10 +82,11 @@ def main(spec: WorkerSpec) -> int:
             fork_guard=ForkGuard((data, control), on_fork=task_log.after_fork),
         )
         form = _form(spec, services)
+        # Async hooks run in the handlers' event loop. A threaded worker has no such loop.
         wait_for = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
         _run_start_hooks(wait_for)
-        close_connections()
-        task_log.join()
+        close_connections()  # any Django database connections that the imports or hooks opened
+        task_log.join()  # again, because the hooks may have configured logging
     except HandlerLoadError as error:
         side.post_last(["refused", clean(str(error))], LOAD_ERROR_SEND_S)
         return 1
@@ -91,7 +97,7 @@ def main(spec: WorkerSpec) -> int:
         form.serve()
     failures.finish()
     _run_stop_hooks(wait_for)
-    atexit._run_exitfuncs()
+    atexit._run_exitfuncs()  # the caller ends the process with `os._exit`, which would skip them
     return 0
 
 

@@ -1,4 +1,4 @@
-"""Measures the memory of worker processes, so that the fork server can kill those above the limit.
+"""Measures the memory of worker processes, so that their parent (the fork server) can kill those above the limit.
 
 The kernel offers no suitable limit. A control group per worker needs privileges that a container lacks. `RLIMIT_AS` and
 `RLIMIT_DATA` count memory that is reserved but not used, such as thread stacks and the buffers of a JVM or OpenBLAS.
@@ -13,8 +13,8 @@ import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-CHECK_S = 0.025  # a thread fills about 50 MB of new pages in this time
-SUBPROCESSES_S = 0.25  # finding and measuring subprocesses costs much more
+CHECK_S = 0.025  # interval between checks; a thread fills about 50 MB of new pages in this time
+SUBPROCESSES_S = 0.25  # interval between scans for subprocesses, which cost much more
 OOM_SCORE_MAX = "1000"
 
 
@@ -22,18 +22,19 @@ class MemoryWatch:
     """Sums each worker's resident memory and that of the subprocesses in its process group."""
 
     def __init__(self) -> None:
-        self._scan_s = 0.0
+        self._next_scan_s = 0.0
         self._previous_subprocesses: Collection[int] = ()  # the subprocesses that the last scan found
 
     def measure(self, workers: Collection[int], now: float) -> dict[int, int]:
         """Return the bytes in use by worker pid. Subprocesses are included only every `SUBPROCESSES_S`."""
         used = {pid: _resident_bytes(pid) for pid in workers}
-        if workers and now >= self._scan_s:
-            self._scan_s, found = now + SUBPROCESSES_S, dict(_subprocesses(workers))
+        if workers and now >= self._next_scan_s:
+            self._next_scan_s = now + SUBPROCESSES_S
+            worker_of = dict(_subprocesses(workers))
             # A new subprocess is skipped: between `vfork` and `exec`, it reports its parent's memory as its own.
-            for pid in found.keys() & self._previous_subprocesses:
-                used[found[pid]] += _private_bytes(pid)
-            self._previous_subprocesses = found.keys()
+            for pid in worker_of.keys() & self._previous_subprocesses:
+                used[worker_of[pid]] += _private_bytes(pid)
+            self._previous_subprocesses = worker_of.keys()
         return used
 
 

@@ -1,6 +1,8 @@
 """The components that a worker process needs to run tasks, whether one at a time, in threads or in an event loop.
 
-A `row` is the index of a task's slot in the table that the worker shares with the node (`ipc/slot_table.py`).
+A `row` is a task's index in the *slot table*, the shared memory from which the node sees which tasks are running and
+since when. A *submitted function* is a plain function that was passed to `Executor.submit`, and is imported on first
+use.
 """
 
 from __future__ import annotations
@@ -27,7 +29,18 @@ NumberedTasks = tuple[int, list[list[Any]]]  # number of the first task, and the
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Services:
-    """A worker's components. `data` is the socket for tasks and results, and `table` is shared with the node."""
+    """A worker's components.
+
+    Attributes:
+        data: The socket for tasks and results.
+        table: The slot table.
+        calls: Looks up the function for a task.
+        results: Buffers results and sends them to the node.
+        output: Captures what handlers print.
+        side: The thread that receives the node's commands and sends heartbeats.
+        leases: Ends the process if a task outlives its lease, the node's time-limited right to run it.
+        fork_guard: Detects that a handler has forked this process.
+    """
 
     data: socket.socket
     table: SlotTable
@@ -48,7 +61,8 @@ class Services:
         """Yield the batches of tasks in `messages`, and record the submitted functions that they announce."""
         for message in messages:
             if message[0] == "run":
-                yield message[1], message[2]
+                first_number, tasks = message[1], message[2]
+                yield first_number, tasks
             elif message[0] == "load":
                 self.calls.announce(message[1])
 

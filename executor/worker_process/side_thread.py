@@ -1,4 +1,4 @@
-"""A worker's side thread: serves the control socket, sends heartbeats, and exits the process if the node is gone.
+"""The *side thread* of a worker process: handles the node's commands, sends heartbeats, and exits if the node is gone.
 
 Only this thread writes to the control socket; other threads queue messages and wake it. It never waits for a task, so a
 worker whose handlers hang still sends heartbeats, follows commands and can exit.
@@ -26,15 +26,16 @@ from quorate.executor.worker_process.reporting.progress_reports import ProgressR
 from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
 
 BEAT_EVERY_S = 0.5
-PROBE_S = 0.001
+PROBE_S = 0.001  # the length of the sleep in `_probe`
 BROKEN_EXIT_CODE = 70
 
 
 class WorkerForm(Protocol):
     """The part of a worker that runs tasks (see `forms/`), as the side thread sees it. No member may wait for a task.
 
-    `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `stuck` and `abandoned` are
-    reported in each `Heartbeat` of `runners/messages.py`. `recall` gives back tasks that have not started.
+    `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `recall` gives back tasks
+    that have not started. Each heartbeat reports `stuck`, the number of the task that blocks the event loop or 0, and
+    `abandoned`, the count of tasks that ignored a timeout or cancellation and are still running.
     """
 
     @property
@@ -71,7 +72,10 @@ class SideThread:
         self._thread.start()
 
     def attach(self, form: WorkerForm, drain: Callable[[], None], hello: list[object]) -> None:
-        """Start serving `form` and send the hello. `drain` is the function that stops the intake of tasks."""
+        """Start serving `form`, and send the `hello` message that tells the node that this worker is ready.
+
+        `drain` is the function that stops the intake of tasks.
+        """
         self._drain = drain
         self._form = form
         self._messages.appendleft(hello)
@@ -103,6 +107,7 @@ class SideThread:
             os._exit(BROKEN_EXIT_CODE)
 
     def _serve(self) -> None:
+        """Loop forever: wait for a command, a wakeup or a timer, do the work that is due, and send the messages."""
         poller = select.poll()
         poller.register(self._control, select.POLLIN)
         poller.register(self._wakeup, select.POLLIN)
@@ -116,7 +121,7 @@ class SideThread:
                         os.eventfd_read(self._wakeup)
                     continue
                 data = self._control.recv(RECEIVE_BYTES)
-                if not data:
+                if not data:  # the node has closed the socket
                     os._exit(0)
                 self._received.extend(reader.feed(data))
             form, now_s = self._form, time.monotonic()
@@ -126,12 +131,13 @@ class SideThread:
                 if now_s >= next_tick_s:
                     form.tick(now_s)
                     next_tick_s = now_s + form.tick_interval_s
+                # The form may have shortened its interval since the tick was scheduled.
                 next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
                 if now_s >= next_beat_s:
                     self._probe(clocks)
                     self._messages.append(["beat", rss_bytes(), self.probe_s, form.stuck, form.abandoned])
                     next_beat_s = now_s + BEAT_EVERY_S
-            else:
+            else:  # the handlers are still loading
                 next_beat_s = next_tick_s = now_s + BEAT_EVERY_S
             self._send()
 

@@ -1,4 +1,4 @@
-"""Imports functions that were submitted without `@handler`, by their `module:qualname`.
+"""Imports functions that were passed to `Executor.submit` rather than loaded as handlers, by their `module:qualname`.
 
 The node announces each name once. The import happens at the first task, so a broken module fails only the tasks that
 need it. A function in the submitter's `__main__` script is loaded by executing that file once under another module
@@ -31,6 +31,7 @@ class SubmittedFunctions:
         self._locations: dict[str, tuple[str, str | None]] = {}
 
     def announce(self, name: str, module: str, file: str | None) -> None:
+        """Record where to find a function. `file` is set only if it is in the submitter's main script."""
         self._locations[name] = (module, file)
 
     def find(self, name: str) -> RegisteredHandler | None:
@@ -49,6 +50,7 @@ class SubmittedFunctions:
             raise HandlerLoadError(f"function {name!r} cannot be imported from {source}: {reason(error)}") from error
         if not callable(target):
             raise HandlerLoadError(f"{name!r} is a {type(target).__name__} and cannot be called")
+        # If the function also has `@handler`, it keeps some of the options declared there.
         same = (each for each in registered().values() if qualified_name(each.function) == qualified_name(target))
         declared = next(same, None)
         try:
@@ -71,6 +73,7 @@ class SubmittedFunctions:
 
 
 def _load_script(module_name: str, file: str) -> ModuleType:
+    """Return the script as a module, executing it only if it is not loaded yet."""
     with _loading:
         known = sys.modules.get(SCRIPT_MODULE)
         return known if known is not None and known.__file__ == file else _execute(module_name, file)

@@ -12,9 +12,15 @@ from quorate.executor.worker_process.reporting.progress_reports import ProgressR
 
 
 class TaskContext:
-    """The source of a task's `Context`, and the `ForeignTask` that a foreign handler receives.
+    """Holds what is needed to build a task's `Context`, which `make` does.
 
-    `fields` is the `Task` as a list. `is_cancelled` returns whether the task has been interrupted.
+    A handler in another language, such as Java or C, is called with this object instead of a `Context`.
+
+    Args:
+        number: The number by which the node identifies this run.
+        fields: The `Task` as a list.
+        reports: Receives the task's progress reports.
+        is_cancelled: Returns whether the task has been cancelled or has timed out.
     """
 
     __slots__ = ("_context", "_number", "_reports", "fields", "is_cancelled")
@@ -37,7 +43,7 @@ class TaskContext:
             kind=kind,
             trace=trace,
             metadata=metadata,
-            lost_attempts=max(0, attempt - 1 - answered),
+            lost_attempts=max(0, attempt - 1 - answered),  # `answered` counts the attempts that reported a failure
             report=lambda done, total, note: self._reports.add(self._number, done, total, note),
             is_cancelled=self.is_cancelled,
         )
@@ -45,6 +51,7 @@ class TaskContext:
 
     @property
     def trace(self) -> str:
+        """The W3C `traceparent` of the current span, or that of the submit if there is no span."""
         return traceparent_here(self.fields[TRACE])
 
     def progress(self, done: float, total: float | None, note: str) -> None:
@@ -53,6 +60,7 @@ class TaskContext:
 
     @property
     def io_s(self) -> float:
+        """The seconds that the handler has spent in `Context.io` blocks."""
         return 0.0 if self._context is None else self._context.io_s
 
     def end(self) -> None:

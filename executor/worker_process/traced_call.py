@@ -26,7 +26,7 @@ def traced(call: HandlerCall, task: Sequence[Any]) -> Callable[..., Any]:
 
 
 def traced_batch(call: HandlerCall, tasks: Sequence[Sequence[Any]]) -> Callable[..., Any]:
-    """Return the function of a batch handler, wrapped in one span for each task that needs one."""
+    """Return the function of a handler that takes many tasks per call, wrapped in a span for each traced task."""
     chosen = [task for task in tasks if task[TRACE]]
     if not (chosen and traces.is_loaded()):
         return call.function
@@ -43,6 +43,7 @@ def traced_batch(call: HandlerCall, tasks: Sequence[Sequence[Any]]) -> Callable[
 
 def _span(task: Sequence[Any]) -> AbstractContextManager[object]:
     _, key, attempt, name, *_, trace, _ = task
+    # A *check* verifies whether a handler's effect has happened. For a check, this is that handler's name.
     checked = checked_handler(name)
     return traces.run_span(
         "run" if checked is None else "check",
@@ -57,6 +58,8 @@ def _span(task: Sequence[Any]) -> AbstractContextManager[object]:
 
 
 def _within(call: HandlerCall, span: Callable[[], AbstractContextManager[object]]) -> Callable[..., Any]:
+    """Return a function that calls the handler inside the context manager that `span` creates."""
+
     async def run_async(*args: Any, **kwargs: Any) -> Any:
         with span():
             return await call.function(*args, **kwargs)

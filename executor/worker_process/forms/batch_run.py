@@ -1,7 +1,11 @@
 """The tasks of one call of a batch handler in a worker process: their admission, cancellation and results.
 
-Each task has its own row in the slot table, with its own lease, so the node sees all of them as running. A task that
-must not start is reported before the call, so that a crash of the call cannot be attributed to it.
+A *batch handler* takes many tasks in one call, as a list of `Call` objects. Each task has its own row in the *slot
+table*, the shared memory from which the node sees what is running, even after a crash.
+
+A task is not *admitted* if its arguments are invalid, it has expired, or the node has lost its *lease* (the
+time-limited right to run it). Such a task is reported before the call, so that a crash of the call cannot be attributed
+to it.
 """
 
 from __future__ import annotations
@@ -22,7 +26,10 @@ from quorate.executor.worker_process.task_context import TaskContext
 
 
 class BatchRun:
-    """One call of a batch handler. The side thread calls `cancel`, and the main thread everything else.
+    """One call of a batch handler.
+
+    The thread that receives the node's commands calls `cancel`, and the main thread calls everything else. `tasks`
+    holds the number of each task, and its `Task` fields as a list.
 
     Attributes:
         members: The admitted tasks by number, in the order of the calls.
@@ -54,16 +61,16 @@ class BatchRun:
             context = TaskContext(number, task, services.side.reports, partial(is_cancelled, number))
             try:
                 item = self._call.batch_item(arguments, context.make())
-                services.admit(len(calls), lease, expires_ms)
+                services.admit(row=len(calls), lease=lease, expires_ms=expires_ms)
             except Exception as error:
-                services.results.fail(number, task, self._call, error, None, None, None)
+                services.results.fail(number, task, self._call, error, why=None, sample=None, output=None)
                 continue
             self.members[number] = context
             calls.append(item)
         if len(calls) < len(self._tasks):
             services.results.flush_and_wait()
         now_s = time.monotonic()
-        table.starts[0] = 0.0
+        table.starts[0] = 0.0  # the caller had marked the first task as running, but it may not have been admitted
         for row, number in enumerate(self.members):
             table.last_started = table.numbers[row] = number
             table.starts[row] = now_s
@@ -83,16 +90,19 @@ class BatchRun:
         results, first_output = self._services.results, output
         for (number, context), value in zip(self.members.items(), values, strict=True):
             if isinstance(value, BaseException):
-                why = TaskCancelled if isinstance(value, TaskCancelled) and number in self._cancelled else None
-                results.fail(number, context.fields, self._call, value, why, sample, output)
+                interrupt = TaskCancelled if isinstance(value, TaskCancelled) and number in self._cancelled else None
+                results.fail(number, context.fields, self._call, value, interrupt, sample, output)
             else:
                 results.succeed(number, context.fields, value, sample, first_output)
-            sample = first_output = None
+            sample = first_output = None  # the call's measurement is reported only once
             if results.held_bytes > FLUSH_BYTES:  # together they may exceed a frame, or the worker's memory limit
                 results.flush_and_wait()
 
     def raised(self, error: BaseException, why: Interrupt | None, sample: Sample | None, output: str | None) -> None:
-        """Report the failure of the whole call for each task, and once to the `@on_failure` hooks."""
+        """Report the failure of the whole call for each task, and once to the `@on_failure` hooks.
+
+        `why` is the timeout or cancellation that interrupted the call, if any.
+        """
         results = self._services.results
         failed = failed_call(self._call, error, why, len(self.members))
         for number in self.members:
@@ -101,4 +111,5 @@ class BatchRun:
                 number, status, error=failed.error, trace=failed.traceback, sample=sample, output=output, fault=fault
             )
             sample = None
-        results.failures.run_failed(next(iter(self.members.values())).fields, error, failed.status, failed.fault)
+        first = next(iter(self.members.values()))
+        results.failures.run_failed(first.fields, error, failed.status, failed.fault)

@@ -1,4 +1,9 @@
-"""Runs one task in the event loop of a `LOOP` worker (`loop_form.py`), and reports its result."""
+"""Runs one task in the event loop of a `LOOP` worker (`loop_form.py`), and reports its result.
+
+The *slot table* is shared memory in which the worker lists its running tasks, so that the node can tell which were
+running after a crash. A task's row also holds its *lease*, the node's time-limited right to run it, if it needs one. An
+*interrupt* is a timeout or a cancellation.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +41,10 @@ class CoroutineTask:
     """A task that runs in the event loop.
 
     Attributes:
+        number: The number by which the node identifies this run.
         row: The task's row in the slot table.
+        fields: The `Task` as a list.
+        capture: Collects the handler's output.
         solo_start_count: The value of `TaskInbox.started_count` if the task started while no other was running, and
             otherwise 0. If the count is still the same when the task ends, it ran alone and its measurement is exact.
         interrupted: The interrupt that the task received, if any. A task is interrupted at most once.
@@ -90,7 +98,7 @@ class CoroutineTask:
         self._loop.on_end(self)
 
     def _start_handler(self) -> Steps:
-        """Create the handler's coroutine and start its timer."""
+        """Create the handler's coroutine, start its timer, and return an awaitable that runs it."""
         services = self._loop.services
         _, _, _, name, arguments, kind, _, lease, expires_ms, *_ = self.fields
         self.call = call = services.find_call(self.row, name, kind)
@@ -100,8 +108,8 @@ class CoroutineTask:
         if self.interrupted is not None:
             raise asyncio.CancelledError
         if lease or expires_ms:
-            services.admit(self.row, lease, expires_ms)
-        call.pace.left -= 1
+            services.admit(self.row, lease, expires_ms)  # raises if the lease or the task has expired
+        call.pace.left -= 1  # counts down to the handler's next measured run
         coroutine = traced(call, self.fields)(*args, **kwargs)
         if call.timeout_s is not None:
             loop = asyncio.get_running_loop()
@@ -119,6 +127,7 @@ class CoroutineTask:
         return self._context.make()
 
     def _measure(self, steps: MeasuredSteps) -> Sample:
+        """Build the run's `Sample`, and let the handler's `pace` choose the next run to measure."""
         assert self.call is not None
         sample = Sample(
             wall_s=steps.wall_s,
@@ -133,9 +142,10 @@ class CoroutineTask:
         return sample
 
     def send_result(self) -> None:
+        """Add the return value or the exception to the results that are sent to the node."""
         results, sample, output = self._loop.services.results, self._sample, self.capture.take()
         if self._error is None:
             results.succeed(self.number, self.fields, self._value, sample, output)
         else:
-            why = self.interrupted if isinstance(self._error, asyncio.CancelledError) else None
-            results.fail(self.number, self.fields, self.call, self._error, why, sample, output)
+            interrupt = self.interrupted if isinstance(self._error, asyncio.CancelledError) else None
+            results.fail(self.number, self.fields, self.call, self._error, interrupt, sample, output)

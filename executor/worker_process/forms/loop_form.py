@@ -1,8 +1,12 @@
-"""The `LOOP` form of a worker: runs `async def` handlers concurrently in an event loop on the main thread.
+"""The `LOOP` form (type) of worker process: runs `async def` handlers concurrently in an event loop on the main thread.
 
-The side thread (`side_thread.py`) passes the node's commands into the loop and watches it. If the loop is blocked for
-five seconds, the stacks are dumped to the real stderr, and the heartbeat names the blocking task so that the node kills
-the process. A coroutine that does not stop within five seconds of an interrupt is abandoned, as in the `THREADS` form.
+A background thread, the *side thread*, passes the node's commands into the loop and watches it. If the loop is blocked
+for five seconds, the stacks are dumped to the real stderr, and the heartbeat names the blocking task so that the node
+kills the process.
+
+A coroutine that does not stop within five seconds of an *interrupt* (a timeout or cancellation) is *abandoned*: its
+outcome is reported and its slot is freed, although it still runs. Each running task has a row in the *slot table*, the
+shared memory from which the node sees what is running, even after a crash.
 """
 
 from __future__ import annotations
@@ -52,7 +56,7 @@ class LoopForm:
         )
         self._running: dict[int, CoroutineTask] = {}
         self._abandoned: dict[int, CoroutineTask] = {}
-        self._free_rows = list(range(SLOTS_MAX))
+        self._free_rows = list(range(SLOTS_MAX))  # a heap of unused rows of the slot table
         self._flush_is_due = False
         self._is_closing = False
         self._finished: asyncio.Future[None] = self._loop.create_future()
@@ -81,6 +85,7 @@ class LoopForm:
     # For the side thread.
 
     def recall(self, numbers: list[int]) -> list[int]:
+        """Give back those of these tasks that have not started, and return their numbers."""
         with self._inbox.lock:
             recalled = self._inbox.recall(numbers)
         self._loop.call_soon_threadsafe(self._start_waiting)
@@ -128,6 +133,7 @@ class LoopForm:
             waiting = len(self._inbox.waiting)
             count = min(self._slots - len(self._running), len(self._free_rows), waiting)
             starting = [self._inbox.take() for _ in range(count)]
+            # Lets a task that starts alone find out later whether another task started while it ran.
             solo_start_count = self._inbox.started_count if count == 1 and not self._running else 0
         now_s = time.monotonic()
         for number, fields in starting:
@@ -141,6 +147,7 @@ class LoopForm:
             self._finished.set_result(None)
 
     def _end(self, task: CoroutineTask) -> None:
+        """Report a task whose handler has ended. An abandoned task is only reported as stopped."""
         heapq.heappush(self._free_rows, task.row)
         if self._abandoned.pop(task.number, None) is None:
             task.send_result()
@@ -181,6 +188,7 @@ class LoopForm:
             self._loop.call_later(ABANDON_S, self._abandon, task)
 
     def _abandon(self, task: CoroutineTask) -> None:
+        """Report the outcome of an interrupted task and free its slot, unless it has ended in the meantime."""
         if self._running.pop(task.number, None) is None:
             return
         assert task.interrupted is not None

@@ -5,8 +5,8 @@ see which task is running, so a late signal never interrupts another task. A tas
 swallows the exception, the node kills the process.
 
 A coroutine is first cancelled, and the exception is raised only if it is still running half a second later. A *foreign*
-handler, such as one in Java or C, cannot receive exceptions. The worker's side thread calls that handler's own
-interrupt function instead.
+handler, such as one in Java or C, cannot receive exceptions. The worker's *side thread*, which receives the node's
+commands, calls that handler's own interrupt function instead.
 """
 
 from __future__ import annotations
@@ -36,16 +36,17 @@ class MainThreadInterrupt:
         running: The number of the task that can be interrupted now, or 0. Only the main thread writes it.
         interrupted: The number of the last task that was interrupted.
         why: The exception with which that task was interrupted.
+        is_timer_set: Whether a SIGALRM is scheduled, possibly for an earlier task.
     """
 
     def __init__(self) -> None:
         self.running = 0
         self.interrupted = 0
         self.why: Interrupt = TaskCancelled
-        self.is_timer_set = False  # the timer is set
+        self.is_timer_set = False
         self._deadline_s = math.inf
         self._deadline_task = 0  # the task that the deadline belongs to
-        self._cancelled = 0
+        self._cancelled = 0  # the number of the task for which the last SIGUSR1 was sent
         self._foreign_interrupt: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
         self._coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None = None
         self._main = threading.main_thread().ident or 0
@@ -114,6 +115,7 @@ class MainThreadInterrupt:
             self._interrupt(TaskCancelled)
 
     def _on_timer(self, signal_number: int, frame: FrameType | None) -> None:
+        """Interrupt the task at its deadline. If the timer was set for an earlier task, set it again."""
         self.is_timer_set = False
         if not self.running or self.running != self._deadline_task or self._deadline_s == math.inf:
             return  # a task that has just started sets the timer itself
@@ -124,6 +126,7 @@ class MainThreadInterrupt:
             self._interrupt(TimeLimitExceeded)
 
     def _interrupt(self, why: Interrupt) -> None:
+        """Raise the interrupt. A coroutine is only cancelled at first, and the timer calls this again if needed."""
         if self.interrupted != self.running:
             self.interrupted, self.why = self.running, why
             if self._coroutine is not None:

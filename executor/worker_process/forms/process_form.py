@@ -1,8 +1,13 @@
-"""The `PROCESS` form of a worker: runs one task, or one call of a batch handler, at a time on the main thread.
+"""The `PROCESS` form (type) of worker: runs one task, or one call of a batch handler, at a time on the main thread.
 
 The node can *recall* a task that has not started, to run it elsewhere. The side thread, which receives the node's
 commands, recalls and interrupts tasks under the lock that the main thread takes to start one. Each task is therefore
 either run or recalled, never both and never neither.
+
+The running task is shown in row 0 of the *slot table*, shared memory from which the node can tell which task caused a
+crash. The row also holds the task's *lease*, the node's time-limited right to run it, if it needs one. A task arrives
+as a list of `Task` fields and is identified by its `number`. An *interrupt* is the exception for a timeout or
+cancellation. A *batch handler* takes many tasks in one call, and a *foreign* handler is one in Java or C, for example.
 """
 
 from __future__ import annotations
@@ -27,7 +32,7 @@ from quorate.executor.worker_process.services import Services
 from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
-FLUSH_S = 0.002
+FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
 TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing a foreign handler's timeout
 IDLE_TICK_S = 0.5
 
@@ -35,7 +40,8 @@ IDLE_TICK_S = 0.5
 class ProcessForm:
     """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `tick`."""
 
-    stuck = 0  # not needed, because the node sees the task's run time in the slot table
+    # Heartbeat fields that only the concurrent forms need. Here the node sees a hanging task in the slot table.
+    stuck = 0
     abandoned = 0
 
     def __init__(self, services: Services) -> None:
@@ -50,9 +56,11 @@ class ProcessForm:
         self._last_started = 0  # the highest task number that has started
         self._current: HandlerCall | None = None
         self._batch: BatchRun | None = None
-        self._sample: Sample | None = None
+        self._sample: Sample | None = None  # the measurement of the current task, until it is reported
         self._loop: asyncio.AbstractEventLoop | None = None
+        # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
         set_wait_listener(lambda waits: services.side.post(["waits", self._interrupt.running, waits]))
+        # If a synchronous handler returns an awaitable, run that in this worker's loop.
         set_awaitable_runner(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
     def serve(self) -> None:
@@ -101,6 +109,7 @@ class ProcessForm:
         """Do nothing, because this form always has one slot."""
 
     def tick(self, now_s: float) -> None:
+        """Enforce a foreign handler's timeout, and send buffered results."""
         with self._lock:
             self._interrupt.tick(now_s)
         self._results.flush()
@@ -108,7 +117,7 @@ class ProcessForm:
     def _run(self, first: int, tasks: list[list[Any]]) -> None:
         """Run tasks that were received together, continuing after an interrupt that arrives outside a handler."""
         waiting = enumerate(tasks, first)
-        self._services.output.everywhere = self._capture
+        self._services.output.everywhere = self._capture  # captures the output of all threads
         while True:
             try:
                 self._run_each(waiting)
@@ -146,27 +155,29 @@ class ProcessForm:
             starts[0] = now_s  # from here on, a crash is attributed to this task
             try:
                 if call is None or name != last_name or kind != last_kind:
-                    self._current = call = None
+                    self._current = call = None  # so that a failed lookup is not reported with the previous handler
                     self._current = call = services.find_call(0, name, kind)
                     if call.batch is not None:
                         self._run_batch(call, (number, task), waiting)
                         return
                     last_name, last_kind = name, kind
                 if lease or expires_ms:
-                    services.admit(0, lease, expires_ms)
+                    services.admit(0, lease, expires_ms)  # raises if the lease or the task has expired
                 pace = call.pace
-                pace.left -= 1
+                pace.left -= 1  # counts down to the handler's next measured run
+                # Call directly unless the run needs a context, loop, measurement or span, or a timer to be set or
+                # cleared.
                 if call.is_plain and pace.left > 0 and not (trace or interrupt.is_timer_set):
                     value = call.function() if arguments == NO_ARGUMENTS else call.call_plain(arguments)
                 else:
                     value = self._call(call, number, task, is_measured=pace.left <= 0)
-                if fork_guard.is_child:
+                if fork_guard.is_child:  # the handler called `fork`, and this is the child
                     fork_guard.exit_child()  # before touching any shared state
                 starts[0] = 0.0
                 interrupt.running = 0
                 if lease:
                     leases.leave(0)
-                if value is None and not capture.text:
+                if value is None and not capture.text:  # nothing to send but the task's number
                     if self._sample is not None:
                         results.samples.append([number, *self._sample])
                         self._sample = None
@@ -207,19 +218,20 @@ class ProcessForm:
     def _run_batch(
         self, call: HandlerCall, first: tuple[int, list[Any]], others: Iterator[tuple[int, list[Any]]]
     ) -> None:
-        """Run all tasks that were sent together in one call."""
+        """Run `first` and all `others`, which were sent together, in one call of a batch handler."""
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
         with self._lock:
             interrupt.running = 0
             tasks = [first, *others]
-            batch = self._batch = BatchRun(
-                self._services, call, [each for each in tasks if each[0] not in self._recalled]
-            )
+            remaining = [(number, task) for number, task in tasks if number not in self._recalled]
+            batch = self._batch = BatchRun(self._services, call, remaining)
             self._recalled.difference_update(number for number, _ in tasks)
-            self._last_started = tasks[-1][0]
-        calls = batch.begin(lambda: interrupt.interrupted >= first[0])
+            self._last_started, _ = tasks[-1]
+        first_number, _ = first
+        # Numbers only increase, so an interrupted task from `first_number` on belongs to this batch.
+        calls = batch.begin(is_interrupted=lambda: interrupt.interrupted >= first_number)
         if calls:
-            number = next(iter(batch.members))
+            number = next(iter(batch.members))  # the first admitted task stands for the whole call
             self._capture.task = batch.members[number].fields
             function = traced_batch(call, [member.fields for member in batch.members.values()])
             outcome: Sequence[object] | BaseException
@@ -263,6 +275,6 @@ class ProcessForm:
 
     def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
         is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
-        why = self._interrupt.why if is_interrupted else None
+        interrupt = self._interrupt.why if is_interrupted else None
         sample, self._sample = self._sample, None
-        self._results.fail(number, task, self._current, error, why, sample, self._capture.take())
+        self._results.fail(number, task, self._current, error, interrupt, sample, self._capture.take())

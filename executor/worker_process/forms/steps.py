@@ -14,7 +14,10 @@ from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
 
 
 class Steps:
-    """An awaitable that wraps a coroutine, and ends a forked child at the end of the step that forked it."""
+    """An awaitable that runs a coroutine without measuring it.
+
+    If the coroutine calls `fork`, the child process exits at the end of that step, so that it cannot act as the worker.
+    """
 
     __slots__ = ("_coroutine", "_fork_guard")
 
@@ -56,7 +59,7 @@ class MeasuredSteps(Steps):
     """A wrapper that also reads the clocks around each step.
 
     `wall_s` is the time from the start of the first step to the end of the last. `longest_s` is the longest step,
-    excluding its wait for a core.
+    excluding its wait for a core. `cpu_s` and `run_queue_s` (the wait for a core) are sums over all steps.
     """
 
     __slots__ = ("_clocks", "_started_s", "cpu_s", "longest_s", "run_queue_s", "wall_s")

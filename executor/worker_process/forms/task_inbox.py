@@ -1,4 +1,8 @@
-"""The queue of tasks that a `THREADS` or `LOOP` worker has received but not started."""
+"""The queue of tasks that a worker process with threads or an event loop has received but not started.
+
+Each entry is a task's number, which the node assigns in ascending order, and its `Task` fields as a list. The node can
+*recall* a task to run it elsewhere. Recalls use another socket, so one can arrive before its task.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +22,12 @@ class TaskInbox:
         self._received = 0  # the highest task number received
 
     def add(self, first: int, tasks: list[list[Any]]) -> None:
+        """Queue tasks that are numbered consecutively from `first`, except those that were already recalled."""
         self._received = first + len(tasks) - 1
         for each in enumerate(tasks, first):
-            if each[0] in self._recalled:
-                self._recalled.discard(each[0])
+            number, _ = each
+            if number in self._recalled:
+                self._recalled.discard(number)
             else:
                 self.waiting.append(each)
 
@@ -34,7 +40,7 @@ class TaskInbox:
         """Recall and return the tasks in `numbers` that have not started, including any that have not arrived."""
         requested = set(numbers)
         found = [number for number, _ in self.waiting if number in requested]
-        remaining = [each for each in self.waiting if each[0] not in requested]
+        remaining = [(number, task) for number, task in self.waiting if number not in requested]
         self.waiting.clear()
         self.waiting.extend(remaining)
         not_received = [number for number in numbers if number > self._received]

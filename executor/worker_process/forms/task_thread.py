@@ -1,4 +1,4 @@
-"""One thread of the `THREADS` form, which runs tasks and can be interrupted by other threads.
+"""One thread of a multithreaded worker process. It runs tasks, and other threads can interrupt it to stop a task.
 
 `PyThreadState_SetAsyncExc` raises an exception in another thread at its next bytecode, which may be just after the
 handler has returned. A thread is therefore interrupted only while `is_interruptible` is set, under the lock, and once
@@ -32,10 +32,14 @@ class TaskThread:
     Callers of `assign` and `interrupt` must hold the lock of `inbox`.
 
     Attributes:
-        row: The thread's row in the slot table.
+        row: The thread's row in the *slot table*, the shared memory from which the node sees what is running.
+        number: The number by which the node identifies the current task.
+        task: The current `Task` as a list.
+        call: Its handler's function and options, once they have been looked up.
         is_brief: Whether the current task is expected to cost less than a thread switch.
         is_interruptible: Whether the handler is running and can be interrupted.
-        interrupted: The interrupt that the current task received, if any.
+        interrupted: The exception for a timeout or cancellation that the current task received, if any.
+        interrupted_s: When the task received it.
         is_abandoned: Whether the task ignored its interrupt, so that another thread took over the slot.
     """
 
@@ -62,7 +66,7 @@ class TaskThread:
         self._services, self._inbox, self._watch_timeouts = services, inbox, watch_timeouts
         self._table, self._leases, self._lock = services.table, services.leases, inbox.lock
         self._is_alone = False
-        self._started_count = 0
+        self._started_count = 0  # `TaskInbox.started_count` when the current task was assigned
         self._sample: Sample | None = None
         self._wakeup = threading.Lock()  # held while there is nothing to do
         self._wakeup.acquire()
@@ -80,7 +84,7 @@ class TaskThread:
         self._wakeup.release()
 
     def assign(self, number: int, task: list[Any], *, is_alone: bool, is_brief: bool) -> None:
-        """Set the thread's next task."""
+        """Set the thread's next task. `is_alone` means that no other task is running in the process."""
         self.number, self.task, self.call = number, task, None
         self.interrupted, self.deadline_s = None, math.inf
         self._is_alone, self._started_count, self.is_brief = is_alone, self._inbox.started_count, is_brief
@@ -91,6 +95,7 @@ class TaskThread:
             self.interrupted, self.interrupted_s = why, now_s
             if self.is_interruptible:
                 if self.call is not None and self.call.interrupt is not None:
+                    # A handler in Java or C cannot receive Python exceptions, and has its own function for this.
                     self.call.interrupt(self._thread.ident or 0)
                 else:
                     raise_in(self._thread.ident or 0, why)
@@ -128,7 +133,8 @@ class TaskThread:
         except INTERRUPTS as interrupt:
             # The interrupt arrived between the handler's end and `_block_interrupts`. There is only one per task, so
             # the second call is safe.
-            error = error if error is not None or has_returned else interrupt
+            if error is None and not has_returned:  # otherwise the handler's own outcome counts
+                error = interrupt
             self._block_interrupts()
         if self.is_abandoned:
             return
@@ -136,18 +142,20 @@ class TaskThread:
         if error is None:
             results.succeed(number, task, value, self._sample, output)
         else:
-            why = self.interrupted if isinstance(error, INTERRUPTED) else None
-            results.fail(number, task, self.call, error, why, self._sample, output)
+            interrupted_by = self.interrupted if isinstance(error, INTERRUPTED) else None
+            results.fail(number, task, self.call, error, interrupted_by, self._sample, output)
 
     def _call(self, number: int, task: list[Any], meter: Meter) -> Any:
+        """Look up the handler, set its deadline, call it and return its value. Measure the run if it is due."""
         services = self._services
         self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
         context = TaskContext(number, task, services.side.reports, lambda: self.interrupted is not None)
         args, kwargs = call.bind(context)
         function = traced(call, task)
         if task[LEASE] or task[EXPIRES_MS]:
+            # Raises if the task has expired, or the node has lost its lease (its time-limited right to run the task).
             services.admit(self.row, task[LEASE], task[EXPIRES_MS])
-        call.pace.left -= 1
+        call.pace.left -= 1  # counts down to the handler's next measured run
         is_measured = call.pace.left <= 0
         if call.timeout_s is not None:
             self.deadline_s = time.monotonic() + call.timeout_s
@@ -159,9 +167,10 @@ class TaskThread:
                 return asyncio.run(function(*args, **kwargs))
             return function(*args, **kwargs)
         finally:
-            if services.fork_guard.is_child:
+            if services.fork_guard.is_child:  # the handler called `fork`, and this is the child
                 services.fork_guard.exit_child()  # before touching any shared state
             if is_measured:
+                # The measurement is exact if no other task ran in the process at any point.
                 is_exact = self._is_alone and self._inbox.started_count == self._started_count
                 self._sample = meter.end(io_s=context.io_s, probe_s=services.side.probe_s, exact=is_exact)
                 call.pace.learn(self._sample, time.monotonic())

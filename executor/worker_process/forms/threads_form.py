@@ -1,7 +1,7 @@
-"""The `THREADS` form of a worker: runs I/O-bound tasks concurrently, each in a thread.
+"""The `THREADS` form (type) of worker process: runs I/O-bound tasks concurrently, each in a thread.
 
-The main thread receives tasks, the task threads take them in order, and the side thread (`side_thread.py`) enforces
-timeouts. A thread that takes a task wakes another thread for the next one.
+The main thread receives tasks, the task threads take them in order, and the *side thread* handles the node's commands
+and enforces timeouts. A thread that takes a task wakes another thread for the next one.
 
 The exception is a *brief* task, one that is expected to cost less than a thread switch. If a thread is already running
 a brief task, the next one is left to it. If that thread turns out to be slow, the side thread notices the *stall*
@@ -10,6 +10,9 @@ within two milliseconds and wakes another thread.
 A thread that does not stop within five seconds of an interrupt is *abandoned*. The task's outcome is reported and
 another thread takes its slot. If the thread ends later, it is reported as stopped. The node replaces a process that has
 too many abandoned threads.
+
+Each thread has a row in the *slot table*, the shared memory from which the node sees what is running, even after a
+crash.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ class ThreadsForm:
     and `tick`.
     """
 
-    stuck = 0
+    stuck = 0  # a heartbeat field that applies only to event loops
 
     def __init__(self, services: Services, *, slots: int) -> None:
         self._services, self._results, self._table = services, services.results, services.table
@@ -55,12 +58,12 @@ class ThreadsForm:
         self._slots = slots
         self._threads: set[TaskThread] = set()
         self._parked: list[TaskThread] = []  # idle threads, reused last in, first out for warm caches
-        self.abandoned = 0
-        self._running = 0
+        self.abandoned = 0  # the count of abandoned threads that are still running
+        self._running = 0  # the count of running tasks, without abandoned ones
         self._brief_count = 0  # running tasks that are brief
         self._is_checking_stalls = False  # a task or a result is waiting for a brief task to end
         self._started_at_last_tick = 0  # `TaskInbox.started_count` at the side thread's last tick
-        self._free_rows = list(range(SLOTS_MAX))
+        self._free_rows = list(range(SLOTS_MAX))  # a heap of unused rows of the slot table
         self._is_checking_timeouts = False  # some task has a timeout or has been interrupted
         self._is_input_closed = False
         self._drained = threading.Event()
@@ -113,6 +116,7 @@ class ThreadsForm:
     # For the side thread.
 
     def recall(self, numbers: list[int]) -> list[int]:
+        """Give back those of these tasks that have not started, and return their numbers."""
         with self._lock:
             recalled = self._inbox.recall(numbers)
             self._signal_if_drained()
@@ -156,6 +160,7 @@ class ThreadsForm:
         self._results.flush()
 
     def _abandon(self, thread: TaskThread) -> None:
+        """Report the outcome of a task that ignores its interrupt, and remove its thread from the pool."""
         assert thread.interrupted is not None
         self._threads.discard(thread)
         thread.is_abandoned = True
@@ -182,11 +187,13 @@ class ThreadsForm:
     def _work(self, thread: TaskThread) -> None:
         """Run tasks until this thread is surplus or abandoned."""
         meter = Meter(is_alone=False)
+        # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
         set_wait_listener(lambda waits: self._services.side.post(["waits", thread.number, waits]))
         self._services.output.enter(thread.capture)
         work = self._wait_for_task(thread)
         while work is not None:
-            thread.run(work[0], work[1], meter)
+            number, task = work
+            thread.run(number, task, meter)
             if thread.is_abandoned:
                 self._end_abandoned(thread)
                 break
@@ -208,6 +215,7 @@ class ThreadsForm:
             thread.park()
 
     def _assign(self, thread: TaskThread, *, is_brief: bool) -> NumberedTask:
+        """Give the oldest waiting task to the thread, and show it as running. The caller holds the lock."""
         number, task = self._inbox.take()
         self._running += 1
         thread.assign(number, task, is_alone=self._running == 1, is_brief=is_brief)
@@ -231,7 +239,7 @@ class ThreadsForm:
         return False
 
     def _is_next_brief(self) -> bool:
-        task = self._waiting[0][1]
+        _, task = self._waiting[0]
         call = self._calls.peek(task[HANDLER], task[KIND])
         return call is not None and call.pace.is_brief
 
@@ -257,12 +265,15 @@ class ThreadsForm:
             if was_brief and self._waiting and self._is_next_brief():
                 self._start_stall_checks()
                 if self._results.held_bytes <= FLUSH_BYTES:
+                    # If another thread is running a brief task, it takes the next one. The stall checks flush the
+                    # results.
                     is_free = not self._brief_count and len(self._threads) <= self._slots
                     return self._assign(thread, is_brief=True) if is_free else None
         self._flush()
         return None
 
     def _end_abandoned(self, thread: TaskThread) -> None:
+        """Report that an abandoned thread has finally stopped, and free its row."""
         with self._lock:
             self.abandoned -= 1
             heapq.heappush(self._free_rows, thread.row)

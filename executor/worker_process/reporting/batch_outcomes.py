@@ -1,6 +1,6 @@
 """Converts what a batch handler returned or raised to one value or outcome per task.
 
-Workers and `quorate.testing` both use these functions.
+A *batch handler* takes many tasks in one call. Workers and `quorate.testing` both use these functions.
 """
 
 from __future__ import annotations
@@ -36,11 +36,14 @@ def values_of(name: str, returned: object, count: int) -> Sequence[object]:
 def failed_call(call: HandlerCall, error: BaseException, why: Interrupt | None, count: int) -> Outcome:
     """Return the outcome, without `seq` and key, of each of the `count` tasks in a call that raised `error`.
 
-    `RetryLater` is a request for all of them, so it does not make their next batches smaller. With
-    `next_arguments`, it can be meant for only one of them, which is then isolated like the cause of any other error.
+    `why` is the timeout or cancellation that interrupted the call, if any.
+
+    Any of the tasks may have caused the error, so it is marked as *shared*, and they are retried in smaller batches to
+    find the cause. A cancellation is not shared. Nor is `RetryLater`, which is a request for all of them, unless it has
+    `next_arguments` and can therefore be meant for only one.
     """
     status, text, trace, fault = describe_failure(call.handler, call, error, NO_ARGUMENTS, why)
-    outcome = Outcome(0, 0, status, error=text, traceback=trace, fault=fault)
+    outcome = Outcome(seq=0, key=0, status=status, error=text, traceback=trace, fault=fault)
     is_for_all = isinstance(error, RetryLater) and error.next_arguments is None
     is_shared = count > 1 and status is not Status.CANCELLED and not is_for_all
     return as_shared(outcome, count) if is_shared else outcome

@@ -45,10 +45,11 @@ class FailureReports:
         is_exempt = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
         if status in (Status.FAILED, Status.TIMED_OUT) and not is_exempt:
             _, key, attempt, name, *_ = task
-            handler = checked_handler(name) or name
+            handler = checked_handler(name) or name  # a handler's check is reported under the handler's name
             self.report(Failure(handler=handler, key=key, attempt=attempt, error=error))
 
     def report(self, failure: Failure) -> None:
+        """Queue a failure for the hooks, with the caller's context variables. Start the thread on first use."""
         if not failure_hooks():
             return
         try:
@@ -78,12 +79,13 @@ class FailureReports:
                 )
             for hook in failure_hooks():
                 context.run(self._call, hook, failure)
-            close_connections()
+            close_connections()  # any Django database connections that the hooks opened
             self._waiting.task_done()
             del failure, context  # release the failed run's frames
 
     def _call(self, hook: Callable[[Failure], Any], failure: Failure) -> None:
         capture = self._output.capture()  # keeps the hook's output out of the next task's
+        # The first four fields of a `Task`, with which the hook's log lines are labeled. `seq` is not used.
         capture.task = (0, failure.key, failure.attempt, failure.handler)
         self._output.enter(capture)
         try:

@@ -19,13 +19,13 @@ if sys.platform != "win32":  # Windows runs only handler tests, which do not nee
 
 BRIEF_S = 50e-6  # below this mean run time, measure at most 1 task in 16
 LIGHT_S = 500e-6  # below this mean, measure 1 task in 4, which keeps the overhead under 4%
-BRIEF_EVERY, LIGHT_EVERY = 16, 4
+BRIEF_EVERY, LIGHT_EVERY = 16, 4  # one task in this many is measured
 SELDOM_EVERY = 64  # for brief tasks whose measurements are less than `OFTEN_S` apart
 OFTEN_S = 0.010
-MEAN_WEIGHT = 0.2
+MEAN_WEIGHT = 0.2  # of the newest sample in the moving average
 PROOF_COUNT = 16  # measured runs before a handler can count as brief again after a slow run
-LEAST_FADES = 1.02  # growth of the minimum run time per sample; it doubles in 35 samples
-ALWAYS_COUNT = 64  # the first runs are all measured, so that the handler gets a label soon
+LEAST_FADES = 1.02  # the remembered minimum run time grows by this factor per sample, so an old one is forgotten
+ALWAYS_COUNT = 64  # the first runs are all measured, so that the node soon knows whether the handler is slow
 _PAGE_BYTES = mmap.PAGESIZE
 
 
@@ -48,7 +48,10 @@ class Pace:
 
     def record_slow_run(self) -> None:
         """Record that a task was unexpectedly slow, and measure `PROOF_COUNT` runs before trusting `is_brief` again."""
-        self._count, self._min_s, self.left, self.is_brief = ALWAYS_COUNT - PROOF_COUNT, math.inf, 1, False
+        self._count = ALWAYS_COUNT - PROOF_COUNT  # every run is measured until the count reaches `ALWAYS_COUNT` again
+        self._min_s = math.inf
+        self.left = 1
+        self.is_brief = False
 
     def learn(self, sample: Sample, now_s: float) -> None:
         """Add a sample, excluding its wait for a core, and set the number of tasks until the next measurement."""
@@ -58,7 +61,8 @@ class Pace:
         self._mean_s = mean_s
         self._min_s = min(run_s, self._min_s * LEAST_FADES)
         self.is_brief = self._count >= ALWAYS_COUNT and self._min_s < BRIEF_S
-        is_frequent, self._last_sample_s = now_s - self._last_sample_s < OFTEN_S, now_s
+        is_frequent = now_s - self._last_sample_s < OFTEN_S
+        self._last_sample_s = now_s
         if self._count < ALWAYS_COUNT or mean_s >= LIGHT_S:
             self.left = 1
         elif mean_s >= BRIEF_S:
@@ -99,6 +103,7 @@ class Meter:
         wall_s, cpu_s, run_queue_s = self._clocks.since(self._start)
         blocked_s = wall_s - cpu_s - run_queue_s
         if probe_s > 0.0 and not exact:
+            # Each voluntary context switch is one wakeup, after which the thread had to regain the GIL.
             switches = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - self._switches
             blocked_s -= probe_s * min(switches, wall_s / probe_s)
         return Sample(
@@ -118,4 +123,5 @@ class Meter:
             self._statm = -1
 
     def _memory(self) -> int:
+        """Return the process's resident bytes (the second field of `statm`), or 0 if memory is not measured."""
         return int(os.pread(self._statm, 80, 0).split()[1]) * _PAGE_BYTES if self._statm >= 0 else 0

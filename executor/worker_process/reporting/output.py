@@ -22,7 +22,10 @@ OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
 
 
 class Capture:
-    """The tail of one task's output. Any thread can write to it. `task` holds the task's fields as received."""
+    """The tail of one task's output. Any thread can write to it. `task` is the `Task` as a list.
+
+    `lines` writes to the node's log. If it is `None`, the output is only stored.
+    """
 
     __slots__ = ("_line", "_lines", "_lock", "task", "text")
 
@@ -51,6 +54,7 @@ class Capture:
 
     @property
     def name(self) -> LoggedTask | None:
+        """The handler, key and attempt with which log lines are labeled, or `None` if there is no task."""
         if not self.task:
             return None
         _, key, attempt, handler, *_ = self.task
@@ -83,6 +87,7 @@ class Output:
         self._real: tuple[TextIO, TextIO] | None = None
 
     def capture(self) -> Capture:
+        """Create a capture. It receives output once it is passed to `enter` or assigned to `everywhere`."""
         return Capture(self.lines)
 
     def enter(self, capture: Capture | None) -> None:
@@ -109,8 +114,9 @@ class Output:
     def write_outside(self, text: str) -> None:
         """Write text unchanged to the real stderr."""
         if self._real is not None:
-            self._real[1].write(text)
-            self._real[1].flush()
+            _, stderr = self._real
+            stderr.write(text)
+            stderr.flush()
 
     def install(self) -> None:
         """Replace `sys.stdout` and `sys.stderr`."""

@@ -11,7 +11,11 @@ REPORT_EVERY_S = 0.2
 
 
 class ProgressReports:
-    """Pending reports. Any thread can add or forget them, and one thread takes them when `wake` is called."""
+    """Pending reports, by task number.
+
+    Any thread can add or forget reports. `wake` is called when one is due, and wakes the one thread that calls `take`
+    and sends them.
+    """
 
     def __init__(self, wake: Callable[[], None], clock: Callable[[], float]) -> None:
         self._wake = wake

@@ -3,6 +3,10 @@
 The lists are only appended to and removed from at the front. Each of these operations is atomic under the GIL, so
 adding needs no lock. A sample is added before its task's number and sent no later, so the node can always match the
 two. Likewise, a task is reported as abandoned before it is reported as stopped.
+
+A task is identified by its `number`. A `Sample` holds the measurements of one run. A *result row* is the list `[number,
+status, result, error, traceback, sample, output, fault]`. An *interrupt* is the exception for a timeout or
+cancellation, and a task that ignores it is *abandoned*.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from quorate.executor.worker_process.calls import (
 )
 from quorate.executor.worker_process.reporting.failure_reports import FailureReports
 
-FLUSH_BYTES = 1_000_000
+FLUSH_BYTES = 1_000_000  # callers flush when `held_bytes` exceeds this
 FRAME_RESULT_BYTES = 4_000_000  # result and output bytes per frame, far below the frame size limit
 ENTRY_BYTES = 20_000  # rough bound on the error, traceback and output of one entry
 ABANDON_S = 5.0  # a task that is still running this long after its interrupt is abandoned
@@ -36,9 +40,11 @@ class ResultSender:
 
     Attributes:
         done: The numbers of tasks that succeeded without a result or output.
+        samples: For the measured tasks in `done`, the task number followed by the fields of its `Sample`.
         ended: The result rows of all other tasks that have ended.
         abandoned: The result rows of abandoned tasks, whose code is still running.
         stopped: The numbers of abandoned tasks whose code has since ended.
+        held_bytes: The approximate size of the unsent results.
     """
 
     def __init__(self, data: socket.socket, failures: FailureReports) -> None:
@@ -65,6 +71,7 @@ class ResultSender:
         fault: Fault | None = None,
     ) -> None:
         """Add a result row, for any outcome other than a success without a result or output."""
+        # Count the one part that can be large: the result, or a failure's arguments for the next attempt.
         self.held_bytes += len(result or (fault and fault.next_arguments) or b"")
         fields = None if sample is None else list(sample)
         self.ended.append([number, status.value, result, error, trace, fields, output, fault])
@@ -79,7 +86,7 @@ class ResultSender:
         try:
             result = result_bytes(task[HANDLER], value)
         except UnfinishedWork as error:
-            self.fail(number, task, None, error, None, sample, output)
+            self.fail(number, task, call=None, error=error, why=None, sample=sample, output=output)
         else:
             self.end(number, Status.DONE, result=result, sample=sample, output=output)
 
@@ -101,7 +108,10 @@ class ResultSender:
     def abandon(
         self, number: int, task: list[Any], call: HandlerCall | None, why: Interrupt, what: str, output: str | None
     ) -> None:
-        """Report a task that ignores its interrupt. If it ends later, the caller adds it to `stopped`."""
+        """Report a task that ignores its interrupt. If it ends later, the caller adds it to `stopped`.
+
+        `why` is the class of the interrupt. `what` is "thread" or "coroutine", for the error message.
+        """
         status, text, _, fault = describe_failure(task[HANDLER], call, why(), NO_ARGUMENTS, why)
         text += f"; its {what} did not stop within {ABANDON_S:g} s and was abandoned"
         self.abandoned.append([number, status.value, None, text, None, None, output, fault])
@@ -130,6 +140,7 @@ class ResultSender:
                 self._send()
 
     def _send(self) -> None:
+        """Send the buffered results once. The caller holds the lock, but other threads may still append."""
         stopped = self.stopped[:]  # taken first, so that their `abandoned` rows are sent before them
         del self.stopped[: len(stopped)]
         frames = b""
@@ -152,8 +163,10 @@ class ResultSender:
         while rows:
             part, size_bytes = [], 0
             while rows and size_bytes < FRAME_RESULT_BYTES:
-                part.append(rows.pop(0))
-                size_bytes += len(part[-1][2] or b"") + ENTRY_BYTES
+                row = rows.pop(0)
+                part.append(row)
+                result = row[2]
+                size_bytes += len(result or b"") + ENTRY_BYTES
             self._data.sendall(frames + encode_frame([kind, part]))
             frames = b""
         return frames

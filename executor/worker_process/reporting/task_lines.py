@@ -18,10 +18,13 @@ STDERR = 2
 
 
 class TaskLines:
+    """Writes lines in the node's log format: text or JSON."""
+
     def __init__(self, form: LogForm) -> None:
         self.formatter = lines_of(form)
 
     def printed(self, line: str, task: LoggedTask | None) -> None:
+        """Write a line that a handler printed, as an INFO record. Empty lines are dropped."""
         if line.startswith("{") and line.endswith("}"):
             self.write(printable_json(line))
         elif line:

@@ -3,6 +3,10 @@
 By default, records from INFO upward are written in the format of the node's log, which names the task. If a module sets
 only a level (`logging.basicConfig(level=...)`), that level is used with the same format. A custom format is left
 unchanged, because a program may parse it. No record is written twice.
+
+Each record has two destinations, both reached through `Output`: the text that is stored with the current task (`keep`),
+and the node's log (`lines`), which is optional. `sys.stdout` and `sys.stderr` have been replaced by `OutputStream`
+objects.
 """
 
 from __future__ import annotations
@@ -40,10 +44,13 @@ class TaskLog(logging.Handler):
     def join(self) -> None:
         """Adapt to the current logging configuration. Call this again after any code that may have changed it."""
         root = logging.getLogger()
+        # Become the root's handler, unless the application has one there that accepts INFO.
         if self not in root.handlers and not any(each.level <= logging.INFO for each in root.handlers):
             root.addHandler(self)
             if root.level == logging.WARNING:  # Python's default
                 root.setLevel(logging.INFO)
+        # Find the application's handlers that write to stdout or stderr, whose records would be treated as printed
+        # text. Replace a root handler that has the default format, and let the others keep their format.
         for logger in _loggers():
             for handler in tuple(logger.handlers):
                 if not (isinstance(handler, logging.StreamHandler) and isinstance(handler.stream, OutputStream)):

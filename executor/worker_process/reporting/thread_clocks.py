@@ -66,7 +66,8 @@ class ThreadClocks:
             read_s = time.perf_counter()
             if read_s - wall_s < SLOW_READING_S:
                 break
-            wall_s = read_s
+            wall_s = read_s  # that reading was slow, so the thread may have been preempted; read again
+        # The slow readings are taken to be a wait for a core. It came after the end, so it does not count.
         run_queue_s -= wall_s - ended_s
         return Clocks(ended_s - start.wall_s, cpu_s - start.cpu_s, max(0.0, run_queue_s - start.run_queue_s))
 
@@ -79,7 +80,7 @@ class ThreadClocks:
         if self._descriptor < 0:
             return 0.0
         self._read(self._descriptor, self._content, _FILE_BYTES, 0)
-        return int(self._content.value.split()[1]) / 1e9
+        return int(self._content.value.split()[1]) / 1e9  # the second number is the wait in nanoseconds
 
 
 def open_if_exists(path: str) -> int:

@@ -58,7 +58,7 @@ public final class Context {
         return handler;
     }
 
-    /** Returns the kind with which the task was submitted, or an empty string. */
+    /** Returns the task's kind, an optional name for a subset of the handler's tasks, or an empty string. */
     public String kind() {
         return kind;
     }

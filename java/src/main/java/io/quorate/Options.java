@@ -5,14 +5,19 @@ import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
-/** The options of a {@link Handler}, with the same meanings as in Python. Zero and the empty string mean "not set". */
+/**
+ * The options of a {@link Handler}, with the same meanings as in Python. Zero and the empty string mean "not set".
+ *
+ * <p>Several options concern the handler's {@link Check}, which tells after a crash whether a task's effect has already
+ * happened.
+ */
 @Retention(RetentionPolicy.RUNTIME)
 @Target(ElementType.TYPE)
 public @interface Options {
     /** The name under which tasks are submitted. Default: the simple name of the class. */
     String name() default "";
 
-    /** "cpu-short", "cpu-long", "io-short" or "io-long". Default: chosen by measurement. */
+    /** The scheduling class: "cpu-short", "cpu-long", "io-short" or "io-long". Default: chosen by measurement. */
     String lane() default "";
 
     /** "at-least-once", "exactly-once" (requires a {@link Check}) or "at-most-once". Default: the cluster's. */

@@ -23,6 +23,7 @@ import java.util.Map;
  */
 public final class Payload {
     static final int DEPTH_MAX = 100;
+    // The MessagePack extension types.
     static final int DATETIME = 1;
     static final int DECIMAL = 2;
     static final int UUID = 3;
@@ -71,6 +72,7 @@ public final class Payload {
         return type.cast(converted);
     }
 
+    /** Returns a {@code Long} as the given numeric type, or null if there is no exact conversion. */
     private static Object convert(Number number, Class<?> type) {
         if (number instanceof Long integer) {
             if (type == Integer.class && integer == integer.intValue()) {

@@ -22,6 +22,7 @@ final class PayloadReader {
         in = ByteBuffer.wrap(bytes);
     }
 
+    /** Decodes the one value that the input must consist of. */
     Object readAll() {
         try {
             Object value = read(0);
@@ -34,17 +35,18 @@ final class PayloadReader {
         }
     }
 
+    /** Reads one value. Its first byte is the MessagePack type code, which also holds small values and lengths. */
     private Object read(int depth) {
         int code = in.get() & 0xff;
-        if (code < 0x80) {
+        if (code < 0x80) { // positive fixint
             return (long) code;
-        } else if (code < 0x90) {
+        } else if (code < 0x90) { // fixmap
             return map(code & 0x0f, depth);
-        } else if (code < 0xa0) {
+        } else if (code < 0xa0) { // fixarray
             return list(code & 0x0f, depth);
-        } else if (code < 0xc0) {
+        } else if (code < 0xc0) { // fixstr
             return text(code & 0x1f);
-        } else if (code >= 0xe0) {
+        } else if (code >= 0xe0) { // negative fixint
             return (long) (byte) code;
         }
         return switch (code) {
@@ -67,7 +69,7 @@ final class PayloadReader {
             case 0xd1 -> (long) in.getShort();
             case 0xd2 -> (long) in.getInt();
             case 0xd3 -> in.getLong();
-            case 0xd4, 0xd5, 0xd6, 0xd7, 0xd8 -> extension(1 << (code - 0xd4));
+            case 0xd4, 0xd5, 0xd6, 0xd7, 0xd8 -> extension(1 << (code - 0xd4)); // fixext of 1 to 16 bytes
             case 0xd9 -> text(size8());
             case 0xda -> text(size16());
             case 0xdb -> text(size32());
@@ -114,6 +116,7 @@ final class PayloadReader {
         return entries;
     }
 
+    /** Rejects a container that is nested too deeply, or that declares more items than there are bytes left. */
     private int checkedSize(int size, int depth) {
         if (depth > Payload.DEPTH_MAX || size < 0 || size > in.remaining()) {
             throw new PayloadException("a container claims " + size + " items at depth " + depth);

@@ -16,7 +16,7 @@ import java.util.Collection;
 import java.util.Map;
 import java.util.UUID;
 
-/** Encodes values as MessagePack. */
+/** Encodes values as MessagePack. The hexadecimal constants are the type codes of its specification. */
 final class PayloadWriter {
     private static final int INITIAL_BYTES = 64;
     private static final int HEADER_BYTES_MAX = 9;
@@ -54,6 +54,7 @@ final class PayloadWriter {
         }
     }
 
+    /** Writes a big integer or a value of an extension type. Returns false, and writes nothing, for other values. */
     private boolean scalar(Object value) {
         if (value instanceof BigInteger big) {
             if (big.bitLength() > 64 || (big.signum() < 0 && big.bitLength() > 63)) {
@@ -115,6 +116,7 @@ final class PayloadWriter {
         }
     }
 
+    /** Writes one item of a container, and adds its key or index to the message of any error. */
     private void item(Object value, Object keyOrIndex, int depth) {
         try {
             write(value, depth + 1);
@@ -163,6 +165,7 @@ final class PayloadWriter {
 
     /** Writes a length header. {@code small} is the code for an 8-bit length, or for a fixarray or fixmap. */
     private void lengthHeader(int length, int small, int medium, int large) {
+        // Maps (0x80) and arrays (0x90) hold a short length in the code itself, and have no 8-bit form.
         if ((small == 0x80 || small == 0x90) && length < 16) {
             head(small | length);
         } else if (small != 0x80 && small != 0x90 && length < 256) {
@@ -174,6 +177,7 @@ final class PayloadWriter {
         }
     }
 
+    /** Writes a type code, and returns the buffer with space for up to eight more bytes. */
     private ByteBuffer head(int code) {
         return ensureCapacity(HEADER_BYTES_MAX).put((byte) code);
     }

@@ -42,7 +42,7 @@ public final class Call {
         }
     }
 
-    /** Runs the check, and returns the encoded answer and reason. */
+    /** Asks the handler's check whether the task's effect has happened, and returns the encoded answer and reason. */
     byte[] check(Context context, byte[] arguments) {
         Answer answer = Answer.UNKNOWN;
         String why = "the check could not tell";

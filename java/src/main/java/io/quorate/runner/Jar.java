@@ -62,6 +62,7 @@ public final class Jar {
         return new Call(handlers.get(index), name, loader);
     }
 
+    /** Returns the sorted names of the jar's classes that refer to this API, without loading them. */
     private List<String> candidates() throws IOException {
         List<String> names = new ArrayList<>();
         try (JarFile jar = new JarFile(path.toFile())) {
@@ -80,6 +81,7 @@ public final class Jar {
         return names;
     }
 
+    /** Returns whether a class file contains the name of this API's package. */
     private static boolean refersToApi(byte[] bytes) {
         for (int at = 0; at <= bytes.length - API_PACKAGE.length; at++) {
             int same = 0;
@@ -139,8 +141,10 @@ public final class Jar {
         return declared;
     }
 
+    /** Adds an option unless it is zero or empty, which means "not set". */
     private static void put(Map<String, Object> declared, String name, Object value) {
-        if (!(value instanceof Number number ? number.doubleValue() == 0 : value.equals(""))) {
+        boolean isUnset = value instanceof Number number ? number.doubleValue() == 0 : value.equals("");
+        if (!isUnset) {
             declared.put(name, value);
         }
     }

@@ -69,6 +69,7 @@ public final class Output extends OutputStream {
         private void write(byte[] bytes, int from, int length) {
             int start = Math.max(from, from + length - KEPT_BYTES);
             kept.write(bytes, start, from + length - start);
+            // Trim only at twice the limit, so that the buffer is not copied on every write.
             if (kept.size() > 2 * KEPT_BYTES) {
                 byte[] all = kept.toByteArray();
                 kept.reset();

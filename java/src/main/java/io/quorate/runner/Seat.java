@@ -13,6 +13,8 @@ import java.util.List;
 /**
  * A worker slot: one thread that runs tasks sequentially, and that other threads can interrupt.
  *
+ * <p>The Python worker process that hosts the JVM creates one for each of its task threads, and calls {@link #run}.
+ *
  * <p>A stop request names a run by its number. A late request therefore cannot affect the next run, and an early one
  * takes effect when its run starts.
  */
@@ -26,7 +28,7 @@ public final class Seat {
 
     private final Thread thread = Thread.currentThread();
     private final Output.Capture output = Output.open();
-    private final long number;
+    private final long number; // identifies this slot in progress reports
     private final Reports reports;
     private long running; // the number of the current run, or 0
     private volatile long stopped; // the number of the last run that was asked to stop
@@ -40,7 +42,10 @@ public final class Seat {
     /**
      * Runs one task and returns its encoded outcome.
      *
-     * @return null without a result or output; else a tag byte and its data: 0 result, 1 result and output, 2 failure
+     * @param run the number of this run, by which {@link #stop} and progress reports refer to it
+     * @param isCheck whether to call the handler's check, which tells whether the task's effect has happened
+     * @return null if there is neither a result nor output. Otherwise a tag byte followed by its data: 0 for a result,
+     *     1 for a result and output, 2 for a failure
      */
     public byte[] run(
             Call call,
