@@ -265,7 +265,7 @@ class Celery:
         name: str | None = None,
         **options: Any,
     ) -> str:
-        """Add a schedule for the call `sig` and return its name. Call it from a receiver of `on_after_configure`."""
+        """Add a schedule for the call `sig` and return its name. It takes effect with `sync_schedules`."""
         call = sig.clone(args, kwargs, **options)
         entry = Entry(
             name=name or repr(call),
@@ -290,12 +290,9 @@ class Celery:
         """
         prefix = prefix_of(self.main)
         self._load_everything()
-        # The receivers of these signals call `add_periodic_task`, which fills `_periodic` again.
-        self._periodic.clear()
-        self.on_after_configure.send(self)
-        self.on_after_finalize.send(self)
+        periodic = self._collect_periodic_tasks()  # first, because a receiver may also change `beat_schedule`
         configured = {name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()}
-        entries = configured | self._periodic
+        entries = configured | periodic
         desired = [self._schedule(entry, prefix) for entry in entries.values()]
         schedules = self.client.schedules
         existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
@@ -312,6 +309,16 @@ class Celery:
         for name in removed:
             schedules.remove(name)
         return ScheduleChanges(changed, removed)
+
+    def _collect_periodic_tasks(self) -> dict[str, Entry]:
+        """Return the entries from `add_periodic_task`. Those of signal receivers are not kept for the next call."""
+        added_directly = dict(self._periodic)
+        try:
+            self.on_after_configure.send(self)
+            self.on_after_finalize.send(self)
+            return self._periodic
+        finally:
+            self._periodic = added_directly
 
     def _schedule(self, entry: Entry, prefix: str) -> Schedule:
         """Translate an entry into a Quorate schedule, with a warning for each part that has no effect."""

@@ -146,6 +146,19 @@ def test_schedules_follow_the_application(quorate_client: MemoryClient) -> None:
     assert [one.name for one in quorate_client.schedules.list()] == left
 
 
+def test_a_periodic_task_that_is_added_outside_a_signal_is_scheduled(quorate_client: MemoryClient) -> None:
+    app = made_app()
+    app.add_periodic_task(10.0, app.tasks["beat.report"].s("a"), name="direct")
+    names = ["second", "first"]
+
+    @app.on_after_configure.connect
+    def set_up(sender: Any, **kwargs: Any) -> None:
+        sender.add_periodic_task(10.0, sender.tasks["beat.report"].s("b"), name=names.pop())
+
+    assert app.sync_schedules().changed == ["celery:beat:direct", "celery:beat:first"]
+    assert app.sync_schedules() == (["celery:beat:second"], ["celery:beat:first"])
+
+
 def test_a_firing_runs_the_task(quorate_client: MemoryClient) -> None:
     app = made_app()
     app.conf.beat_schedule = {"often": {"task": "beat.report", "schedule": 5, "args": ("a",), "kwargs": {"times": 2}}}
