@@ -106,8 +106,10 @@ class SubmitBatcher:
 
     def _send_waiting(self, this_caller: _Caller) -> None:
         """Send one batch as the sender, then wake its callers and the next sender."""
-        with self._lock:  # batch from the end: `this_caller` was the newest caller when it became the sender
-            batch, self._waiting = self._waiting[-BATCH_TASKS_MAX:], self._waiting[:-BATCH_TASKS_MAX]
+        with self._lock:  # take the newest callers, but start early enough to include `this_caller`
+            first = min(max(0, len(self._waiting) - BATCH_TASKS_MAX), self._waiting.index(this_caller))
+            batch = self._waiting[first : first + BATCH_TASKS_MAX]
+            del self._waiting[first : first + BATCH_TASKS_MAX]
         answers: Sequence[Submitted] = ()
         try:
             left_s = max(0.0, this_caller.deadline - time.monotonic())

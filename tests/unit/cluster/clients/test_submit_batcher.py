@@ -165,6 +165,24 @@ def test_a_call_carries_no_more_than_a_message_does(
     assert sorted(map(len, wire.calls)) == [1, 1, 2]
 
 
+def test_the_sender_is_in_its_own_batch_although_newer_callers_could_fill_it(
+    wire: Wire, callers: Callers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Given a sender that is slow to take its batch
+    monkeypatch.setattr(submit_batcher, "BATCH_TASKS_MAX", 2)
+    may_send, send = threading.Event(), callers.gathered._send_waiting
+    monkeypatch.setattr(callers.gathered, "_send_waiting", lambda sender: may_send.wait(WITHIN_S) and send(sender))
+    # When
+    for number in (1, 2, 3):
+        callers.submit(number)
+        callers.until_waiting(number)
+    wire.may_end.release(2)
+    may_send.set()
+    callers.join()
+    # Then
+    assert callers.answers == {number: Submitted(key=number) for number in (1, 2, 3)}
+
+
 @pytest.mark.parametrize(("error", "code"), [(Unavailable("nobody"), "unavailable"), (Refused("no"), "invalid")])
 def test_a_failed_call_ends_for_all_in_it_and_the_next_goes_on(
     wire: Wire, callers: Callers, error: Exception, code: str
