@@ -232,6 +232,7 @@ class Parts:
         self._peer_queries = PeerQueries(settings.listen, keys, local.reply, failed)
         self.api = ApiComponents(
             keys=keys,
+            topics_owner=self._owner,
             submits=submits,
             tasks=tasks,
             explanations=Explanations(

@@ -8,6 +8,7 @@ the cluster has learned for a handler.
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 
 from quorate.cluster.node.api.components import ApiComponents
@@ -78,7 +79,10 @@ class ClusterApi:
             Refused: The address is invalid, or the group rejected the change.
             Unavailable: The change was not confirmed in time.
         """
-        return self._components.changes.change_members(self._components.keys.add_member, node, timeout_s)
+        deadline = time.monotonic() + timeout_s
+        self._components.topics_owner.await_takeover(timeout_s)
+        left_s = max(0.0, deadline - time.monotonic())
+        return self._components.changes.change_members(self._components.keys.add_member, node, left_s)
 
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
         """Remove a voter from the Raft group. Safe to repeat.

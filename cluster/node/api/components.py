@@ -26,6 +26,7 @@ from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.submitting.backlog import Backlog
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.topics.topics_owner import TopicsOwner
 from quorate.cluster.node.views import NodeViews
 from quorate.consensus import KeyService
 
@@ -48,6 +49,7 @@ class ApiComponents:
     """The components that the API methods call."""
 
     keys: KeyService
+    topics_owner: TopicsOwner
     submits: Submits
     tasks: NodeTasks
     cancels: Cancels

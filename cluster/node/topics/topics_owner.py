@@ -85,6 +85,7 @@ class TopicsOwner:
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # as this node last saw them while it was the leader
         self.is_confirmed = threading.Event()
+        self._may_take_over = False  # set once the ledger is known to be new, or not the recorded owner
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
@@ -115,6 +116,16 @@ class TopicsOwner:
             except (Unavailable, ConsensusError, TimeoutError) as error:
                 _log.debug("owner_of_topics_unknown why=%s", error)
 
+    def await_takeover(self, timeout_s: float) -> None:
+        """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
+
+        A restored cluster may take over because its voters were nodes of the previous owner, which a new voter was not.
+        A cluster that keeps its identity does not wait, so its voters can change while Kafka is down.
+        """
+        may_be_pending = not self._local_identity() or self._may_take_over
+        if may_be_pending and not self.is_confirmed.wait(timeout_s):
+            raise Unavailable("this cluster does not own its Kafka topics yet: try again when the node is ready")
+
     def _repeat(self, step: Callable[[], bool], every_s: float) -> bool:
         """Call `step` until it returns True. Return False if the node stops first."""
         while not self._thread.stopping.is_set():
@@ -138,7 +149,9 @@ class TopicsOwner:
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._topic.topic, error)
             self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
-        cluster = self._local_identity() or self._agreed_identity()
+        cluster = self._local_identity()
+        self._may_take_over = owner is None or owner.cluster != cluster
+        cluster = cluster or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
             self._write(cluster, self._settings.name, _now_ms(), None)
