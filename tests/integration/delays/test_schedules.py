@@ -104,12 +104,13 @@ def kill_leaders(harness: ClusterHarness, name: str, *, kills: int, firings: int
         until(lambda seen=fired: harness.look(name).fired > seen, "the schedule fires")  # type: ignore[misc]
         leader = harness.leader()
         if leader:
-            fired = harness.look(name).fired
+            view = harness.look(name)
+            fired, fire_times = view.fired, {view.last_ms - 1000 * number for number in range(view.fired)}
             harness.cluster.kill(leader)
             harness.cluster.start_node(leader)
             killed += 1
             # A task that is in flight during several deaths in a row would be dead-lettered as their cause.
-            until(lambda seen=fired: len(harness.runs(name)) >= seen, "the earlier firings have run")
+            until(lambda seen=fire_times: harness.runs(name).keys() >= seen, "the earlier firings have run")
 
 
 def test_no_firing_is_lost_or_duplicated_while_leaders_are_killed(harness: ClusterHarness) -> None:
