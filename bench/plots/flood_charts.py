@@ -181,9 +181,9 @@ def _sample_times(run: Run) -> list[float]:
 def _add_time_axis(all_axes: Iterable[Any], run: Run) -> None:
     """Add the shared time axis, and mark the times at which labels changed."""
     changes = [
-        (at_s - run.began_s, f"{subject.removeprefix('handler ')} {decision}")
+        (at_s - run.began_s, f"{subject.removeprefix('handler ')} {decision.removeprefix('assign ')}")
         for at_s, subject, decision, _ in run.reasons
-        if subject.startswith("handler") and decision.startswith("to ") and at_s >= run.began_s
+        if subject.startswith("handler") and decision.startswith("assign to ") and at_s >= run.began_s
     ][:NOTES_MAX]
     for number, axes in enumerate(all_axes):
         for at, text in changes:
