@@ -98,7 +98,7 @@ class HandlersView:
         sources: This node's handler sources.
         waiting: The tasks in the whole cluster that are waiting for missing handlers. The counts are about a second
             old.
-        is_all_waiting: Whether `waiting` is complete. It is `False` until all parked tasks have been scanned.
+        is_all_waiting: Whether `waiting` is complete. It is `False` until every partition has been counted.
         renames: The renames in effect.
     """
 
