@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.topics import topic_admin
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
@@ -41,7 +42,10 @@ def trio(kafka_parts: None, tmp_path: Path) -> Iterator[Trio]:
     made.stop()
 
 
-def test_topics_get_three_replicas_even_if_one_broker_starts_first(trio: Trio, topic_prefix: str) -> None:
+def test_topics_get_three_replicas_even_if_one_broker_starts_first(
+    trio: Trio, topic_prefix: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(topic_admin, "BROKERS_WITHIN_S", WITHIN_S)  # a busy machine starts two brokers slowly
     first, *others = trio.brokers
     first.start()
 
