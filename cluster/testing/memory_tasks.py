@@ -35,7 +35,7 @@ from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.cluster.values.refusals import (
     encode_new_task,
     refuse_key,
@@ -270,10 +270,10 @@ class MemoryTasks:
 
     def _read(self, task: StoredTask) -> Record:
         """Read the record as a node does. Every task is claimed, because claims are cheap without Raft."""
-        place = RecordPlace(
+        origin = RecordOrigin(
             QueueId(self.handler_of(task.key), priority=task.priority), topic=NODE, partition=0, assignment=0
         )
-        records = RawRecords(place, keys=[encode_key(task.key)], values=[task.value], offsets=[0], must_claim=True)
+        records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0], must_claim=True)
         [event] = self._sorter.events(records, {})
         if not isinstance(event, RecordsArrived):
             name = self.handler_of(task.key)

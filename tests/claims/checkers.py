@@ -8,7 +8,7 @@ from collections.abc import Container, Iterable, Mapping
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import Event, RecordsArrived, RunsAdopted
 from quorate.cluster.engine.life.instructions import Complete, GiveBack, Instruction
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import ClaimKind, Outcome
 from quorate.consensus.ledger.claim import decide_claim
 from quorate.consensus.ledger.machine import LedgerMachine
@@ -26,16 +26,16 @@ class Deliveries:
     """
 
     def __init__(self, ledger: LedgerMachine | None = None) -> None:
-        self._records: dict[tuple[RecordPlace, int], Record] = {}  # records that the core holds
+        self._records: dict[tuple[RecordOrigin, int], Record] = {}  # records that the core holds
         self._ledger = ledger
 
     def check(self, event: Event, instructions: Iterable[Instruction], core: Container[int]) -> None:
         if isinstance(event, RecordsArrived | RunsAdopted):
-            self._records |= {(record.place, record.offset): record for record in event.records}
+            self._records |= {(record.origin, record.offset): record for record in event.records}
         for each in instructions:
             if isinstance(each, Complete | GiveBack):
                 for offset in each.offsets:
-                    if (record := self._records.pop((each.place, offset), None)) is None:
+                    if (record := self._records.pop((each.origin, offset), None)) is None:
                         raise Violation(f"offset {offset} was completed or given back a second time")
                     if isinstance(each, Complete) and not self._is_finished(record):
                         raise Violation(f"key {record.task.key} is unfinished, but its offset {offset} was completed")

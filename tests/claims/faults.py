@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Decision, operations
 from quorate.consensus.operations import Operation
 from tests.claims.node import LEASE_S, MARGIN_S, SimNode
@@ -75,11 +75,11 @@ class Faults:
             return
         self._assignments += 1
         node = self.world.kafka.partitions[number].owner = self.rng.choice(members)
-        place = RecordPlace(QueueId("h"), "t", number, self._assignments)
+        origin = RecordOrigin(QueueId("h"), "t", number, self._assignments)
 
         def notify() -> None:
             if self.world.kafka.partitions[number].owner is node and not node.is_stopping:
-                node.reader.assigned(number, place)
+                node.reader.assigned(number, origin)
 
         self.world.schedule(notify, node=node)
 

@@ -159,8 +159,8 @@ def _complete_unfinished(self: Steps, task: ClaimedTask) -> None:
     _finish(self, task, is_final=False)
 
 
-def _forget_doubles(self: NodeEvents, task: ClaimedTask, origin: object) -> None:
-    task.duplicates = [record for record in task.duplicates if origin not in (None, record.place.origin)]
+def _forget_doubles(self: NodeEvents, task: ClaimedTask, assignment_id: object) -> None:
+    task.duplicates = [record for record in task.duplicates if assignment_id not in (None, record.origin.assignment_id)]
 
 
 def _claims_of_closed_sessions(self: NodeEvents, session: int) -> None:

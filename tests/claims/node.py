@@ -145,10 +145,10 @@ class SimNode:
                 self.store(key, lambda: self.world.kafka.dead.append(key))
             case StoreRetry():
                 self.store(instruction.key, self.retry_of(instruction))
-            case GiveBack(place=place, offsets=offsets):
-                self.reader.give_back(place, list(offsets))
-            case Complete(place=place, offsets=offsets):
-                self.reader.complete(place, list(offsets))
+            case GiveBack(origin=origin, offsets=offsets):
+                self.reader.give_back(origin, list(offsets))
+            case Complete(origin=origin, offsets=offsets):
+                self.reader.complete(origin, list(offsets))
             case _:
                 assert_never(instruction)
 

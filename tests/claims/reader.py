@@ -18,7 +18,7 @@ from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.log.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.consensus import ClaimState
 from quorate.executor import CheckTerms, Guarantee, Handler, Task
 from tests.claims.kafka import Stored
@@ -33,7 +33,7 @@ REPLICA_LAGS = 0.4  # how often the local replica does not know of a key yet whe
 
 @dataclass(eq=False, slots=True)
 class Assignment:
-    place: RecordPlace
+    origin: RecordOrigin
     window: OffsetWindow
     position: int
     suspect_below: int  # a previous owner may have started the records below this offset
@@ -47,25 +47,25 @@ class Reader:
         self.assignments: dict[int, Assignment] = {}
         self.former: list[Assignment] = []  # used only by a mutant
 
-    def assigned(self, number: int, place: RecordPlace) -> None:
+    def assigned(self, number: int, origin: RecordOrigin) -> None:
         partition = self.world.kafka.partitions[number]
         position = partition.committed
         suspect_below = min(position + self.world.plan.window, len(partition.records))
-        self.assignments[number] = Assignment(place, OffsetWindow(), position, suspect_below)
-        self.fetch(place)
+        self.assignments[number] = Assignment(origin, OffsetWindow(), position, suspect_below)
+        self.fetch(origin)
 
     def revoked(self, number: int) -> None:
         assignment = self.assignments.pop(number, None)
         if assignment is not None:
             self.former.append(assignment)
-            self.node.handle(Revoked(origin=assignment.place.origin))
+            self.node.handle(Revoked(assignment_id=assignment.origin.assignment_id))
 
-    def fetch(self, place: RecordPlace) -> None:
-        world, assignment = self.world, self._current(place)
+    def fetch(self, origin: RecordOrigin) -> None:
+        world, assignment = self.world, self._current(origin)
         if assignment is None or self.node.is_stopping:
             return
-        world.schedule(lambda: self.fetch(place), world.now + world.rng.uniform(0.1, 1.0), node=self.node)
-        log = world.kafka.partitions[place.partition].records
+        world.schedule(lambda: self.fetch(origin), world.now + world.rng.uniform(0.1, 1.0), node=self.node)
+        log = world.kafka.partitions[origin.partition].records
         for offset in sorted(assignment.waiting):
             if not self.node.core.is_isolating:
                 assignment.waiting.remove(offset)
@@ -96,14 +96,14 @@ class Reader:
             self.read(assignment, stored, offset, False)
 
     def read(self, assignment: Assignment, stored: Stored, offset: int, is_lagging: bool) -> None:
-        key, place, machine = stored.key, assignment.place, self.world.ledger.machine
+        key, origin, machine = stored.key, assignment.origin, self.world.ledger.machine
         terms, uncounted = self.world.terms[key], b"%d" % stored.uncounted
         options = {NODE_DEATHS: stored.deaths} if stored.deaths else {}
         value = encode_envelope(
             Envelope(handler=terms.guarantee.value, arguments=b"", after=stored.after, options=options)
         )
         records = RawRecords(
-            place, [encode_key(key)], [value], [offset], key in machine.executed, assignment.suspect_below
+            origin, [encode_key(key)], [value], [offset], key in machine.executed, assignment.suspect_below
         )
         claim = None if is_lagging else machine.claims.get(key)
         [event] = self.sorter.events(records, {} if claim is None else {key: claim})
@@ -111,28 +111,28 @@ class Reader:
             self.node.handle(RecordsArrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
             return
         task = Task(key, key, 0, terms.guarantee.value, b"")
-        self.node.handle(RunsAdopted(records=[Record(task, stored.after, place, offset, terms, uncounted)]))
+        self.node.handle(RunsAdopted(records=[Record(task, stored.after, origin, offset, terms, uncounted)]))
         if key in self.node.cancel_reporter.state.unwanted:
             self.node.handle(RunsEnded(endings=[RunEnd(key, Ending.CANCELLED)]))
         else:
             self.node.runners.offer(task._replace(attempt=1), 0)
 
-    def complete(self, place: RecordPlace, offsets: list[int]) -> None:
-        if (assignment := self._current(place)) is not None:
+    def complete(self, origin: RecordOrigin, offsets: list[int]) -> None:
+        if (assignment := self._current(origin)) is not None:
             assignment.window.complete(offsets)
         elif self.world.completes_for_others:
             for former in self.former:
-                if former.place == place:
+                if former.origin == origin:
                     former.window.complete(offsets)
 
-    def give_back(self, place: RecordPlace, offsets: list[int]) -> None:
+    def give_back(self, origin: RecordOrigin, offsets: list[int]) -> None:
         self.world.witness.checks["records given back"] += len(offsets)
-        if (assignment := self._current(place)) is not None:
+        if (assignment := self._current(origin)) is not None:
             assignment.waiting += offsets
 
-    def _current(self, place: RecordPlace) -> Assignment | None:
-        assignment = self.assignments.get(place.partition)
-        return assignment if assignment is not None and assignment.place == place else None
+    def _current(self, origin: RecordOrigin) -> Assignment | None:
+        assignment = self.assignments.get(origin.partition)
+        return assignment if assignment is not None and assignment.origin == origin else None
 
     def committing(self) -> None:
         self.world.schedule(self.committing, self.world.now + self.world.rng.uniform(0.2, 3), node=self.node)
@@ -143,5 +143,5 @@ class Reader:
         former = self.former if self.world.completes_for_others else []
         for assignment in (*former, *self.assignments.values()):
             offset = assignment.window.to_commit()
-            if offset is not None and self.world.kafka.commit(self.node, assignment.place.partition, offset):
+            if offset is not None and self.world.kafka.commit(self.node, assignment.origin.partition, offset):
                 assignment.window.mark_committed(offset)

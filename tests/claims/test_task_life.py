@@ -53,15 +53,15 @@ from quorate.cluster.engine.life.isolation import EXCLUSIVE_S
 from quorate.cluster.engine.life.run_rules import SUSPECTED
 from quorate.cluster.engine.life.task_life import Stray, TaskLife
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace, Source
+from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Answer, Guarantee, Task
 from tests.claims.checkers import Deliveries
 
 pytestmark = pytest.mark.unit
 
-PLACE = RecordPlace(QueueId("h"), "t", 0, 1)
-LATER = RecordPlace(QueueId("h"), "t", 0, 2)
+ORIGIN = RecordOrigin(QueueId("h"), "t", 0, 1)
+LATER = RecordOrigin(QueueId("h"), "t", 0, 2)
 ONCE = Terms(guarantee=Guarantee.EXACTLY_ONCE)
 LEAST = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
 MOST = Terms(guarantee=Guarantee.AT_MOST_ONCE)
@@ -69,9 +69,9 @@ SESSION = 5
 
 
 def record(
-    key: int = 1, *, terms: Terms = ONCE, after: int = 0, offset: int = 10, place: RecordPlace = PLACE
+    key: int = 1, *, terms: Terms = ONCE, after: int = 0, offset: int = 10, origin: RecordOrigin = ORIGIN
 ) -> Record:
-    return Record(Task(key, key, 0, "h", b"a"), after, place, offset, terms)
+    return Record(Task(key, key, 0, "h", b"a"), after, origin, offset, terms)
 
 
 def task(attempt: int, key: int = 1) -> Task:
@@ -120,8 +120,8 @@ def execute(outcome: str = "done", attempt: int = 1) -> list[Instruction]:
     return [MarkClaimed(pairs=[(1, attempt)], outcome=outcome)]
 
 
-DONE_OFFSET: list[Instruction] = [Complete(place=PLACE, offsets=[10])]
-GIVEN_BACK: list[Instruction] = [GiveBack(place=PLACE, offsets=[10])]
+DONE_OFFSET: list[Instruction] = [Complete(origin=ORIGIN, offsets=[10])]
+GIVEN_BACK: list[Instruction] = [GiveBack(origin=ORIGIN, offsets=[10])]
 NEW = MarkAnswered(keys=[1], answers=[ExecuteAnswer.NEW])
 
 
@@ -362,7 +362,7 @@ def test_attempts_that_were_released_are_not_node_deaths() -> None:
 
 def test_a_run_that_lost_its_session_and_its_partition_is_not_counted_as_a_node_death() -> None:
     flow = Flow(record(terms=LEAST))
-    flow.handle(claimed(ClaimKind.GO), Revoked(origin=PLACE.origin), SessionOpened(session=6))
+    flow.handle(claimed(ClaimKind.GO), Revoked(assignment_id=ORIGIN.assignment_id), SessionOpened(session=6))
     assert flow.handle(ended(Ending.CANCELLED)) == [Claim(pairs=[(1, 0)])]
     [retry] = flow.handle(claimed(ClaimKind.RECOVER, 2, session=6))
     assert isinstance(retry, StoreRetry)
@@ -391,7 +391,9 @@ def test_a_suspect_is_not_blamed_for_a_claim_of_an_earlier_record_or_for_a_sessi
         return [StoreRetry(key=1, attempt=attempt, after_s=0.0, is_counted=False, error=SUSPECTED, deaths=2)]
 
     assert Flow(suspect()).handle(claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
-    assert Flow(suspect()).handle(Revoked(origin=PLACE.origin), claimed(ClaimKind.RECOVER, 4)) == unchanged(4)
+    assert Flow(suspect()).handle(
+        Revoked(assignment_id=ORIGIN.assignment_id), claimed(ClaimKind.RECOVER, 4)
+    ) == unchanged(4)
     flow = Flow(suspect())
     flow.handle(claimed(ClaimKind.GO, 4), SessionOpened(session=SESSION + 1), ended(Ending.CANCELLED))
     assert flow.handle(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == unchanged(5)
@@ -402,7 +404,7 @@ def test_suspects_are_claimed_one_at_a_time_when_nothing_else_runs() -> None:
     assert flow.handle(FastPathBusy(is_busy=True), RecordsArrived(records=[suspect(1), suspect(2)])) == []
     assert flow.handle(FastPathBusy(is_busy=False)) == [Claim(pairs=[(1, 3)])]
     assert flow.handle(claimed(ClaimKind.GO, 4), RunsSucceeded(keys=[1])) == execute(attempt=4)
-    assert flow.handle(NEW) == [Complete(place=PLACE, offsets=[1]), Claim(pairs=[(2, 3)])]
+    assert flow.handle(NEW) == [Complete(origin=ORIGIN, offsets=[1]), Claim(pairs=[(2, 3)])]
     assert flow.core.is_isolating
     flow.handle(claimed(ClaimKind.EXECUTED, key=2))
     assert not flow.core.is_isolating
@@ -417,12 +419,12 @@ def test_suspects_that_would_survive_another_death_run_together_but_not_beside_o
 
     arrived = RecordsArrived(records=[suspect(1, terms=patient, deaths=3), suspect(4, terms=patient)])
     assert flow.handle(FastPathBusy(is_busy=False), arrived) == []
-    assert flow.handle(claimed(ClaimKind.EXECUTED, key=2)) == [Complete(place=PLACE, offsets=[2])]
+    assert flow.handle(claimed(ClaimKind.EXECUTED, key=2)) == [Complete(origin=ORIGIN, offsets=[2])]
     assert flow.handle(claimed(ClaimKind.EXECUTED, key=3)) == [
-        Complete(place=PLACE, offsets=[3]),
+        Complete(origin=ORIGIN, offsets=[3]),
         Claim(pairs=[(1, 3)]),
     ]
-    assert flow.handle(claimed(ClaimKind.EXECUTED)) == [Complete(place=PLACE, offsets=[1]), Claim(pairs=[(4, 3)])]
+    assert flow.handle(claimed(ClaimKind.EXECUTED)) == [Complete(origin=ORIGIN, offsets=[1]), Claim(pairs=[(4, 3)])]
 
 
 def test_a_long_task_delays_suspects_and_fetching_only_for_a_bounded_time() -> None:
@@ -436,7 +438,7 @@ def test_a_waiting_suspect_can_be_cancelled_or_left_to_the_next_owner() -> None:
     flow = Flow(suspect(1), suspect(2), suspect(3))
     assert flow.handle(CancelsChanged(keys={2})) == [Claim(pairs=[(2, 3)])]
     assert flow.handle(claimed(ClaimKind.GO, 4, key=2)) == [MarkClaimed(pairs=[(2, 4)], outcome="cancelled")]
-    assert flow.handle(Revoked(origin=PLACE.origin)) == [GiveBack(place=PLACE, offsets=[3])]
+    assert flow.handle(Revoked(assignment_id=ORIGIN.assignment_id)) == [GiveBack(origin=ORIGIN, offsets=[3])]
     assert 3 not in flow.core
 
 
@@ -450,7 +452,7 @@ def test_a_claim_whose_answer_was_lost_is_released() -> None:
     flow = Flow(record())
     assert flow.handle(claimed(ClaimKind.HELD, 3)) == [Release(pairs=[(1, 3)])]
     assert flow.handle(ReleaseAnswered(keys=[1], owns=[True])) == [Claim(pairs=[(1, 0)])]
-    flow.handle(Revoked(origin=PLACE.origin))
+    flow.handle(Revoked(assignment_id=ORIGIN.assignment_id))
     assert flow.handle(claimed(ClaimKind.HELD, 4)) == [Release(pairs=[(1, 4)])]
     assert flow.handle(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
 
@@ -495,7 +497,7 @@ def test_a_retry_record_that_comes_before_its_fail_is_answered_is_claimed_after_
 def test_further_records_complete_when_the_key_is_final() -> None:
     flow = Flow(record(), record(offset=11), record(after=1, offset=12))
     flow.handle(claimed(ClaimKind.GO), RunsSucceeded(keys=[1]))
-    assert flow.handle(NEW) == [Complete(place=PLACE, offsets=[10, 11, 12])]
+    assert flow.handle(NEW) == [Complete(origin=ORIGIN, offsets=[10, 11, 12])]
 
 
 def test_one_disturbed_task_of_a_batch_does_not_affect_the_others() -> None:
@@ -503,7 +505,7 @@ def test_one_disturbed_task_of_a_batch_does_not_affect_the_others() -> None:
     go = ClaimAnswer(kind=ClaimKind.GO, attempt=1, session=SESSION)
     held = ClaimAnswer(kind=ClaimKind.HELD, attempt=1, session=SESSION - 1)
     given_back, runs = flow.handle(ClaimAnswered(keys=[1, 2, 3, 4], answers=[go, held, go, go]))
-    assert given_back == GiveBack(place=PLACE, offsets=[12])
+    assert given_back == GiveBack(origin=ORIGIN, offsets=[12])
     assert isinstance(runs, Run)
     assert [each.key for each in runs.tasks] == [1, 3, 4]
     assert [flow.core.state(key) for key in (1, 2)] == [State.RUNNING, None]
@@ -513,7 +515,7 @@ def test_one_disturbed_task_of_a_batch_does_not_affect_the_others() -> None:
     assert flow.handle(RunsSucceeded(keys=[1, 3, 4])) == [MarkClaimed(pairs=[(3, 1), (4, 1)], outcome="done")]
     answers = [ExecuteAnswer.OVERTAKEN, ExecuteAnswer.NEW]
     assert flow.handle(MarkAnswered(keys=[3, 4], answers=answers)) == [
-        Complete(place=PLACE, offsets=[14]),
+        Complete(origin=ORIGIN, offsets=[14]),
         Claim(pairs=[(3, 0)]),  # the ledger decides what happens to it
     ]
     assert set(flow.core.keys()) == {1, 3}
@@ -564,17 +566,17 @@ def test_when_the_lease_is_about_to_end_claimed_runs_are_stopped_and_none_begins
 
 
 def test_a_revocation_gives_back_further_records_of_its_origin_and_lets_the_run_go_on() -> None:
-    loan = PLACE._replace(source=Source.LOAN)  # with the same number as the assignment
-    flow = Flow(record(), record(offset=11), record(offset=12, place=loan))
+    loan = ORIGIN._replace(source=Source.LOAN)  # with the same number as the assignment
+    flow = Flow(record(), record(offset=11), record(offset=12, origin=loan))
     flow.handle(claimed(ClaimKind.GO))
-    assert flow.handle(Revoked(origin=PLACE.origin)) == [GiveBack(place=PLACE, offsets=[11])]
+    assert flow.handle(Revoked(assignment_id=ORIGIN.assignment_id)) == [GiveBack(origin=ORIGIN, offsets=[11])]
     assert flow.handle(RunsSucceeded(keys=[1])) == execute()
-    assert flow.handle(NEW) == [*DONE_OFFSET, Complete(place=loan, offsets=[12])]
+    assert flow.handle(NEW) == [*DONE_OFFSET, Complete(origin=loan, offsets=[12])]
 
 
 def test_a_claim_answered_after_the_revocation_is_released_and_left() -> None:
     flow = Flow(record())
-    flow.handle(Revoked(origin=PLACE.origin))
+    flow.handle(Revoked(assignment_id=ORIGIN.assignment_id))
     assert flow.handle(claimed(ClaimKind.GO)) == [Release(pairs=[(1, 1)])]
     assert flow.handle(ReleaseAnswered(keys=[1], owns=[True])) == GIVEN_BACK
     assert len(flow.core) == 0
@@ -582,10 +584,14 @@ def test_a_claim_answered_after_the_revocation_is_released_and_left() -> None:
 
 def test_a_record_that_comes_again_with_a_new_assignment_outlives_the_old_one() -> None:
     flow = Flow(record())
-    flow.handle(Revoked(origin=PLACE.origin), RecordsArrived(records=[record(place=LATER)]), claimed(ClaimKind.GO))
+    flow.handle(
+        Revoked(assignment_id=ORIGIN.assignment_id),
+        RecordsArrived(records=[record(origin=LATER)]),
+        claimed(ClaimKind.GO),
+    )
     assert flow.handle(ReleaseAnswered(keys=[1], owns=[True])) == [*GIVEN_BACK, Claim(pairs=[(1, 0)])]
     flow.handle(claimed(ClaimKind.GO, 2), RunsSucceeded(keys=[1]))
-    assert flow.handle(NEW) == [Complete(place=LATER, offsets=[10])]
+    assert flow.handle(NEW) == [Complete(origin=LATER, offsets=[10])]
 
 
 def test_a_first_run_without_a_claim_that_fails_is_claimed_before_its_retry_is_stored() -> None:
@@ -638,7 +644,7 @@ def test_a_stopping_node_gives_back_unstarted_tasks_and_claims_nothing() -> None
     assert flow.handle(ended(Ending.RETURNED)) == [Release(pairs=[(1, 1)])]
     assert flow.handle(ReleaseAnswered(keys=[1, 2], owns=[True, True])) == [
         *GIVEN_BACK,
-        GiveBack(place=PLACE, offsets=[11]),
+        GiveBack(origin=ORIGIN, offsets=[11]),
     ]
     assert flow.handle(RecordsArrived(records=[record(3)])) == GIVEN_BACK
     assert len(flow.core) == 0

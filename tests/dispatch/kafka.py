@@ -31,7 +31,7 @@ from quorate.cluster.values.log.log_events import (
 )
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.cluster.values.log.topics import DEFAULT_LANE, dead_topic, tasks_topic
 
 if TYPE_CHECKING:
@@ -113,7 +113,7 @@ class Kafka:
             self.offer_later(offset)
             return
         owner.delayer.offered.add(offset)
-        owner.flow.offer_due(RawRecords(RecordPlace(queue, "tier", number, 0, Source.TIER), [key], [value], [offset]))
+        owner.flow.offer_due(RawRecords(RecordOrigin(queue, "tier", number, 0, Source.TIER), [key], [value], [offset]))
 
 
 class Producer:
@@ -143,15 +143,15 @@ class Delayer:
         self._kafka = world.kafka
         self.offered: set[int] = set()
 
-    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         for offset in offsets:
             self.offered.remove(offset)
             del self._kafka.tier[offset]
 
-    def give_back(self, place: RecordPlace, offsets: Sequence[int], was_dispatched: bool) -> None:
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None:
         for key, queue, value in map(self._kafka.tier.__getitem__, offsets):
             self._kafka.store(TOPIC, key, header_of(queue) + (to_be_claimed(value) if was_dispatched else value))
-        self.complete(place, offsets)
+        self.complete(origin, offsets)
 
 
 @dataclass(slots=True)

@@ -46,7 +46,7 @@ def _complete_before_copy(self: Sweep, *arguments: Any) -> list[Instruction]:
     instructions = _visit(self, *arguments)
     for each in instructions:
         if isinstance(each, Copy):
-            self._index.remove(each.place, each.offsets)
+            self._index.remove(each.origin, each.offsets)
     return instructions
 
 
@@ -81,7 +81,7 @@ def _lend_running_keys(self: TaskQueues, records: RawRecords, *, is_lending: boo
 
 
 def _complete_returned(self: lender.Lender, lent: Any, keys: dict[int, int]) -> None:
-    self._index.complete(lent.place, list(keys))
+    self._index.complete(lent.origin, list(keys))
     self._uncount(list(keys.values()))
 
 

@@ -49,7 +49,7 @@ class State:
     paused_kinds: set[str] = field(default_factory=set)
     cancelled: int = 0
 
-    def keys_from(self, origin: object) -> set[int]:
+    def keys_from(self, assignment_id: object) -> set[int]:
         return self.in_flight
 
     def peers(self) -> list[str]:

@@ -51,7 +51,7 @@ def places_read(marked: Marked, _flow: Any, records: Any) -> Iterable[Place]:
     """Yield the positions of the marked task among these records."""
     for key, offset in zip(records.keys, records.offsets, strict=True):
         if key == marked.record_key:
-            yield records.place.topic, records.place.partition, offset
+            yield records.origin.topic, records.origin.partition, offset
 
 
 def find(target: str) -> tuple[Any, str]:
@@ -124,8 +124,8 @@ def _checked(marked: Marked, _rules: Any, task: Any, _answer: Any) -> bool:
     return bool(task.key == marked.key)
 
 
-def _settled(marked: Marked, _queues: Any, place: Any, offsets: Any) -> bool:
-    return any((place.topic, place.partition, offset) in marked.places for offset in offsets)
+def _settled(marked: Marked, _queues: Any, origin: Any, offsets: Any) -> bool:
+    return any((origin.topic, origin.partition, offset) in marked.places for offset in offsets)
 
 
 def _committed(marked: Marked, saved: Any, committed: int, _metadata: str) -> bool:

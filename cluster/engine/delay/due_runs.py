@@ -5,7 +5,7 @@ its record is *open* until the run ends. A tier's partition holds the tasks of a
 hold back its committed offset for long.
 
 Tasks of one *queue* (the same handler, priority and tenant) that start within a few seconds form a *batch*, whose ID is
-a `RecordPlace`. After ten seconds, or when the partition is handed over to another node, the batch is *given up*. The
+a `RecordOrigin`. After ten seconds, or when the partition is handed over to another node, the batch is *given up*. The
 caller then *claims* its running tasks through Raft, so that no other node starts them, and moves their records to the
 task topic.
 """
@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPartition
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace, Source
+from quorate.cluster.values.log.records import RecordOrigin, Source
 
 SHARED_S = 5.0  # how long a batch accepts further tasks
 GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the batch
@@ -37,9 +37,9 @@ class DueRuns:
     """The open records by batch. Its length is the number of open records."""
 
     def __init__(self) -> None:
-        self._batches: dict[RecordPlace, _Batch] = {}
+        self._batches: dict[RecordOrigin, _Batch] = {}
         # The batch that further tasks of a queue and partition join
-        self._newest: dict[tuple[QueueId, TierPartition], RecordPlace] = {}
+        self._newest: dict[tuple[QueueId, TierPartition], RecordOrigin] = {}
         self._batch_count = self._open = 0
 
     def __len__(self) -> int:
@@ -47,61 +47,61 @@ class DueRuns:
 
     def numbers(self) -> set[int]:
         """Return the partition numbers that have open records."""
-        return {place.partition for place, batch in self._batches.items() if batch.open}
+        return {origin.partition for origin, batch in self._batches.items() if batch.open}
 
-    def begin(self, queue: QueueId, records: Sequence[MovingRecord], now: float) -> RecordPlace:
+    def begin(self, queue: QueueId, records: Sequence[MovingRecord], now: float) -> RecordOrigin:
         """Open records of one partition, and return the ID of their batch."""
         tier_partition = records[0].tier_partition
-        place = self._newest.get((queue, tier_partition))
-        if place is None or now >= self._batches[place].since + SHARED_S:
+        origin = self._newest.get((queue, tier_partition))
+        if origin is None or now >= self._batches[origin].since + SHARED_S:
             self._batch_count += 1
             # The running count of batches makes the ID unique.
-            place = RecordPlace(queue, tier_partition.topic, tier_partition.partition, self._batch_count, Source.TIER)
-            self._newest[queue, tier_partition], self._batches[place] = place, _Batch(tier_partition, now)
-        self._batches[place].open.update((record.offset, record) for record in records)
+            origin = RecordOrigin(queue, tier_partition.topic, tier_partition.partition, self._batch_count, Source.TIER)
+            self._newest[queue, tier_partition], self._batches[origin] = origin, _Batch(tier_partition, now)
+        self._batches[origin].open.update((record.offset, record) for record in records)
         self._open += len(records)
-        return place
+        return origin
 
-    def end(self, place: RecordPlace, offsets: Sequence[int]) -> list[MovingRecord]:
+    def end(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[MovingRecord]:
         """Close these offsets, and return the records of those that were open."""
-        batch = self._batches.get(place)
+        batch = self._batches.get(origin)
         ended = [] if batch is None else [batch.open.pop(offset) for offset in offsets if offset in batch.open]
         self._open -= len(ended)
         return ended
 
-    def give_up(self, now: float, leaving: Collection[int] = ()) -> list[RecordPlace]:
+    def give_up(self, now: float, leaving: Collection[int] = ()) -> list[RecordOrigin]:
         """Give up the batches that are old or whose partition number is in `leaving`.
 
         Return those that have open records and were not given up before. Those without open records are forgotten.
         """
         given_up = []
-        for place, batch in list(self._batches.items()):
-            if now >= batch.since + GIVEN_UP_AFTER_S or place.partition in leaving:
+        for origin, batch in list(self._batches.items()):
+            if now >= batch.since + GIVEN_UP_AFTER_S or origin.partition in leaving:
                 if not batch.open:
-                    self._forget(place)
+                    self._forget(origin)
                 elif not batch.is_given_up:
                     batch.is_given_up = True
-                    given_up.append(place)
+                    given_up.append(origin)
         return given_up
 
-    def given_up(self) -> list[tuple[RecordPlace, MovingRecord]]:
+    def given_up(self) -> list[tuple[RecordOrigin, MovingRecord]]:
         """Return the open records of the batches that were given up."""
         return [
-            (place, record)
-            for place, batch in self._batches.items()
+            (origin, record)
+            for origin, batch in self._batches.items()
             if batch.is_given_up
             for record in batch.open.values()
         ]
 
-    def drop(self, number: int) -> list[RecordPlace]:
+    def drop(self, number: int) -> list[RecordOrigin]:
         """Forget a lost partition number. Return its batches with open records that were not given up before."""
         given_up = self.give_up(now=float("-inf"), leaving=[number])  # at this time, no batch counts as old
-        for place in [place for place in self._batches if place.partition == number]:
-            self._forget(place)
+        for origin in [origin for origin in self._batches if origin.partition == number]:
+            self._forget(origin)
         return given_up
 
-    def _forget(self, place: RecordPlace) -> None:
-        batch = self._batches.pop(place)
+    def _forget(self, origin: RecordOrigin) -> None:
+        batch = self._batches.pop(origin)
         self._open -= len(batch.open)
-        if self._newest.get((place.queue, batch.tier_partition)) == place:
-            del self._newest[place.queue, batch.tier_partition]
+        if self._newest.get((origin.queue, batch.tier_partition)) == origin:
+            del self._newest[origin.queue, batch.tier_partition]

@@ -32,7 +32,7 @@ from quorate.cluster.engine.dispatch.loan_messages import (
     encode_message,
 )
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace, Source
+from quorate.cluster.values.log.records import RecordOrigin, Source
 
 ASK_TIMEOUT_S = 0.5  # worker slots are reserved for an unanswered request for this long
 ASKS_PER_PEER_MAX = 4
@@ -112,10 +112,10 @@ class Borrower:
         self.asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
         return ask.tasks, Send(peer, encode_message(ask))
 
-    def accept(self, peer: str, loan: Loan) -> tuple[Ask | None, RecordPlace]:
+    def accept(self, peer: str, loan: Loan) -> tuple[Ask | None, RecordOrigin]:
         """Record the answer to a request.
 
-        Return the request, or None if the answer came too late, and the `RecordPlace` that identifies the lent records.
+        Return the request, or None if the answer came too late, and the `RecordOrigin` that identifies the lent records.
         A late loan is recorded too, so that the caller can return its records.
         """
         asked_peer, ask, _ = self.asks.get(loan.number, (None, None, None))
@@ -129,14 +129,14 @@ class Borrower:
         if loan.offsets:
             self._loans[loan.number] = _OpenLoan(peer, len(loan.offsets))
         queue = QueueId("") if ask is None else ask.queue
-        return ask, RecordPlace(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
+        return ask, RecordOrigin(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
 
-    def settle(self, place: RecordPlace, offsets: Sequence[int], *, is_finished: bool) -> None:
-        """Record borrowed offsets as finished or returned. `place.assignment` is the loan's number."""
-        open_loan = self._loans[place.assignment]
+    def settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
+        """Record borrowed offsets as finished or returned. `origin.assignment` is the loan's number."""
+        open_loan = self._loans[origin.assignment]
         (open_loan.finished if is_finished else open_loan.returned).extend(offsets)
         open_loan.open -= len(offsets)
-        self._unreported[place.assignment] = None
+        self._unreported[origin.assignment] = None
 
     def expire(self, now: float) -> list[Ask]:
         """Forget the offers of silent nodes, and return the requests that were not answered in time."""

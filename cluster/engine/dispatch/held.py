@@ -16,14 +16,14 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 
 from quorate.cluster.engine.dispatch.instructions import Ledger
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Claim, ClaimState
 
 POLL_S = 0.05
 POLL_KEYS_MAX = 500
 HELD_RECORD_BYTES = 400  # the estimated memory per held key
 
-Entry = tuple[RecordPlace, int]  # a record's queue and partition, and its offset
+Entry = tuple[RecordOrigin, int]  # a record's queue and partition, and its offset
 
 
 def blocked_keys(claims: Collection[Claim], ledger: Ledger, *, own_is_free: bool) -> set[int]:
@@ -54,7 +54,7 @@ class HeldRecords:
         self._in_doubt: dict[int, list[Entry]] = {}
         self._doubts_ended = 0
         self._poll_s = 0.0
-        self.counts: Counter[RecordPlace] = Counter()
+        self.counts: Counter[RecordOrigin] = Counter()
 
     def __len__(self) -> int:
         return len(self._polled) + len(self._in_doubt)
@@ -64,13 +64,13 @@ class HeldRecords:
         """When `poll` is next due, or None if nothing is being polled."""
         return self._poll_s if self._polled else None
 
-    def in_doubt(self) -> Counter[RecordPlace]:
+    def in_doubt(self) -> Counter[RecordOrigin]:
         """Count the records whose keys are in doubt."""
-        return Counter(place for entries in self._in_doubt.values() for place, _ in entries)
+        return Counter(origin for entries in self._in_doubt.values() for origin, _ in entries)
 
-    def add(self, place: RecordPlace, key: int, offset: int) -> None:
-        self._polled.setdefault(key, self._in_doubt.pop(key, [])).append((place, offset))
-        self.counts[place] += 1
+    def add(self, origin: RecordOrigin, key: int, offset: int) -> None:
+        self._polled.setdefault(key, self._in_doubt.pop(key, [])).append((origin, offset))
+        self.counts[origin] += 1
 
     def discard(self, keys: Iterable[int], is_gone: Callable[[Entry], bool]) -> None:
         """Forget those records of these keys for which `is_gone` returns true."""
@@ -116,7 +116,7 @@ class HeldRecords:
         return finished, free
 
     def _uncount(self, entries: Sequence[Entry]) -> None:
-        for place, _ in entries:
-            self.counts[place] -= 1
-            if not self.counts[place]:
-                del self.counts[place]
+        for origin, _ in entries:
+            self.counts[origin] -= 1
+            if not self.counts[origin]:
+                del self.counts[origin]

@@ -24,7 +24,7 @@ from quorate.cluster.engine.dispatch.subqueue import PREFETCH_BYTES, Subqueue, a
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
 from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
-from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 
 SUSPECTS_MAX = 500  # per queue and partition: the tasks that a dead owner may have been running
 READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
@@ -59,9 +59,9 @@ class Index:
     def subqueues(self) -> Iterator[Subqueue]:
         return (subqueue for partition in self.partitions.values() for subqueue in partition.subqueues.values())
 
-    def subqueue(self, place: RecordPlace) -> Subqueue | None:
-        partition = self.partitions.get(place.assignment)
-        return None if partition is None else partition.subqueues.get(place.queue)
+    def subqueue(self, origin: RecordOrigin) -> Subqueue | None:
+        partition = self.partitions.get(origin.assignment)
+        return None if partition is None else partition.subqueues.get(origin.queue)
 
     def subqueues_of(self, queue: QueueId) -> list[Subqueue]:
         """Return the subqueues of a queue from which tasks may be taken."""
@@ -75,7 +75,7 @@ class Index:
         """Return a copy of the unfinished offsets of a handler and tenant digest. "" for either matches all."""
         found: dict[PartitionId, BitMap64] = {}
         for subqueue in self.subqueues():
-            queue, topic, number, *_ = subqueue.place
+            queue, topic, number, *_ = subqueue.origin
             if queue.handler and handler in ("", queue.handler) and tenant in ("", queue.tenant):
                 offsets = found.setdefault((topic, number), BitMap64())
                 offsets |= subqueue.open
@@ -144,7 +144,7 @@ class Index:
         oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
         if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue)):
             return queue
-        return oldest.place.queue
+        return oldest.origin.queue
 
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached."""
@@ -158,12 +158,12 @@ class Index:
             _, offsets, keys, values = subqueue.take(count, bytes_max)
             self.cached_bytes += subqueue.cached_bytes - cached_bytes
             self._count(subqueue, -len(offsets))
-            partition = self.partitions[subqueue.place.assignment]
+            partition = self.partitions[subqueue.origin.assignment]
             # A task that another node or a dead owner may have started must be claimed in the ledger before it runs.
-            to_claim = self._to_claim.get(subqueue.place.assignment)
+            to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
             suspect_below = partition.end if subqueue.suspects > 0 else 0
-            records = RawRecords(subqueue.place, keys, values, offsets, must_claim, suspect_below, stored_s)
+            records = RawRecords(subqueue.origin, keys, values, offsets, must_claim, suspect_below, stored_s)
         for subqueue in subqueues:
             # Keep four takes of this size cached. When demand falls, the read-ahead at most halves each time.
             least, greatest = READ_AHEAD
@@ -179,46 +179,46 @@ class Index:
         found = subqueue.remove_waiting(BitMap64(offsets))
         self.cached_bytes += subqueue.cached_bytes - cached_bytes
         self._count(subqueue, -len(found))
-        self.woken[subqueue.place.queue] = None  # bodies next to them may have been dropped
+        self.woken[subqueue.origin.queue] = None  # bodies next to them may have been dropped
         return found
 
-    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         """Finish tasks that were taken. This does nothing if their assignment is over."""
-        subqueue = self.subqueue(place)
+        subqueue = self.subqueue(origin)
         if subqueue is not None:
-            partition, finished = self.partitions[place.assignment], BitMap64(offsets)
+            partition, finished = self.partitions[origin.assignment], BitMap64(offsets)
             subqueue.open -= finished
             partition.open -= finished
             partition.changes += 1
-            if place.assignment in self._to_claim:
-                self._to_claim[place.assignment] -= finished
+            if origin.assignment in self._to_claim:
+                self._to_claim[origin.assignment] -= finished
             if not subqueue.open:
                 self._forget(partition, subqueue)
 
-    def remove(self, place: RecordPlace, offsets: Sequence[int]) -> None:
+    def remove(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         """Finish records whether or not they were taken, because their tasks have ended or copies replace them."""
-        subqueue = self.subqueue(place)
+        subqueue = self.subqueue(origin)
         if subqueue is not None:
             self.take_waiting(subqueue, offsets)
-            self.complete(place, offsets)
+            self.complete(origin, offsets)
 
-    def give_back(self, place: RecordPlace, offsets: Sequence[int], *, must_claim: bool = False) -> None:
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int], *, must_claim: bool = False) -> None:
         """Let tasks that were taken wait again, in their original order.
 
         With `must_claim`, another node may have started them, so they run only once the ledger grants a claim.
         """
-        subqueue = self.subqueue(place)
+        subqueue = self.subqueue(origin)
         if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
             subqueue.uncached |= returned
             subqueue.swept_below = min(subqueue.swept_below, returned.min())
             self._count(subqueue, len(returned))
             if must_claim:
-                self._to_claim.setdefault(place.assignment, BitMap64()).update(returned)
+                self._to_claim.setdefault(origin.assignment, BitMap64()).update(returned)
 
-    def restore(self, place: RecordPlace, group: RecordGroup, now: float) -> None:
+    def restore(self, origin: RecordOrigin, group: RecordGroup, now: float) -> None:
         """Give back tasks together with their bodies, so that they need not be read again."""
-        if (subqueue := self.subqueue(place)) is not None:
-            self.give_back(place, group.offsets)
+        if (subqueue := self.subqueue(origin)) is not None:
+            self.give_back(origin, group.offsets)
             self._fill(subqueue, among(group, subqueue.uncached), now)
 
     def fill(self, subqueue: Subqueue, fetched: Fetched, now: float) -> Vanished | None:
@@ -226,7 +226,7 @@ class Index:
 
         Tasks that Kafka no longer has are removed from the index, and reported as `Vanished`.
         """
-        partition = self.partitions.get(subqueue.place.assignment)
+        partition = self.partitions.get(subqueue.origin.assignment)
         if partition is None:
             return None
         first, missing = fetched.request.first, BitMap64()
@@ -239,10 +239,10 @@ class Index:
                 self._fill(other, among(group, other.uncached), now)
         missing &= subqueue.uncached
         if missing:
-            self.remove(subqueue.place, list(missing))
+            self.remove(subqueue.origin, list(missing))
         self.to_prefetch[subqueue] = None
         self.trim_cache(now)
-        return Vanished(subqueue.place, len(missing)) if missing else None
+        return Vanished(subqueue.origin, len(missing)) if missing else None
 
     def trim_cache(self, now: float) -> None:
         """If the cache exceeds its budget, drop bodies from the tails of the subqueues that have the most."""
@@ -273,14 +273,14 @@ class Index:
             # No owner died with running tasks if the handover was graceful, or if all inherited tasks are finished.
             suspects = 0 if partition.is_clean or partition.oldest >= partition.end else SUSPECTS_MAX
             subqueue = partition.subqueues[queue] = Subqueue(
-                RecordPlace(queue, *partition.id), suspects=suspects, now=now
+                RecordOrigin(queue, *partition.id), suspects=suspects, now=now
             )
             group = self.queues.setdefault((queue.handler, queue.priority), {})
             group.setdefault(queue, {})[partition.id.assignment] = subqueue
         return subqueue
 
     def _forget(self, partition: Partition, subqueue: Subqueue) -> None:
-        queue = subqueue.place.queue
+        queue = subqueue.origin.queue
         group = self.queues[queue.handler, queue.priority]
         del partition.subqueues[queue], group[queue][partition.id.assignment]
         if not group[queue]:
@@ -292,7 +292,7 @@ class Index:
 
     def _count(self, subqueue: Subqueue, change: int) -> None:
         """Adjust `waiting` by `change` tasks, and wake the queue if it has gained some."""
-        queue = subqueue.place.queue
+        queue = subqueue.origin.queue
         handler_kind = queue.handler, queue.kind
         self.waiting[handler_kind] += change
         if not self.waiting[handler_kind]:

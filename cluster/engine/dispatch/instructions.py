@@ -18,10 +18,10 @@ from quorate.cluster.engine.tables.renames import Rename
 from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim, SessionView
 
-Origin = tuple[Source, int]  # identifies one period of owning a partition, or one loan of tasks from another node
+AssignmentId = tuple[Source, int]  # identifies one period of owning a partition, or one loan of tasks from another node
 
 
 class Deliver(NamedTuple):
@@ -44,7 +44,7 @@ class Copy(NamedTuple):
     They replace the records at `offsets`. `partition` is None if each goes to the partition of its key.
     """
 
-    place: RecordPlace
+    origin: RecordOrigin
     offsets: Sequence[int]
     keys: Sequence[bytes]
     values: Sequence[bytes]
@@ -52,9 +52,9 @@ class Copy(NamedTuple):
 
 
 class Revoke(NamedTuple):
-    """Start no more of the tasks that came from this origin, and claim those that are running."""
+    """Start no more of the tasks that came from this assignment or loan, and claim those that are running."""
 
-    origin: Origin
+    assignment_id: AssignmentId
 
 
 class Send(NamedTuple):
@@ -77,7 +77,7 @@ class TierResult(NamedTuple):
     slot for them or could not run them.
     """
 
-    place: RecordPlace
+    origin: RecordOrigin
     offsets: Sequence[int]
     is_finished: bool
     was_dispatched: bool = False
@@ -86,7 +86,7 @@ class TierResult(NamedTuple):
 class Vanished(NamedTuple):
     """Log that unfinished records are no longer in Kafka."""
 
-    place: RecordPlace
+    origin: RecordOrigin
     tasks: int
 
 
@@ -141,8 +141,8 @@ class NodeState(Protocol):
     def in_flight(self) -> Container[int]:
         """The keys that were delivered here and are neither completed nor given back."""
 
-    def keys_from(self, origin: Origin) -> Collection[int]:
-        """Return the keys in flight that came from this origin."""
+    def keys_from(self, assignment_id: AssignmentId) -> Collection[int]:
+        """Return the keys in flight that came from this assignment or loan."""
 
     def peers(self) -> Collection[str]:
         """Return the addresses of the connected nodes."""

@@ -34,7 +34,7 @@ from quorate.cluster.engine.dispatch.loan_messages import (
 )
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import UNREADABLE, QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 OFFER_INTERVAL_S = 0.005  # a task that this node can run is offered only after it has waited for one interval
 OFFER_INTERVAL_S_PER_QUEUE = 0.0001
@@ -49,7 +49,7 @@ INLINE_BYTES_MAX = 96 << 10  # larger loans are read from Kafka, so that they do
 class _OpenLoan:
     """A loan. `keys` has the keys of its open records by offset, and `finished` those reported as finished."""
 
-    place: RecordPlace
+    origin: RecordOrigin
     keys: dict[int, int]
     confirmed_s: float  # when the borrower was last heard from
     finished: dict[int, int] = field(default_factory=dict)
@@ -113,14 +113,14 @@ class Lender:
         if records is None or not keys:
             self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
             return Send(peer, encode_message(Loan(ask.number, remaining=0)))
-        place, group = records.place, self._index.queues[ask.queue.handler, ask.queue.priority]
+        origin, group = records.origin, self._index.queues[ask.queue.handler, ask.queue.priority]
         group[ask.queue] = group.pop(ask.queue)  # move it to the back, so that other queues are offered first
-        self._loans[peer, ask.number] = _OpenLoan(place, dict(zip(records.offsets, keys, strict=True)), now)
+        self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self.keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
             self._offered.discard(ask.queue)
         values = records.values if sum(map(len, records.values)) <= INLINE_BYTES_MAX else ()
-        where = place.topic, place.partition, records.offsets
+        where = origin.topic, origin.partition, records.offsets
         waited_ms = max(0, round(1000 * (now - records.stored_s)))
         loan = Loan(ask.number, remaining, *where, records.keys, values, records.suspect_below, waited_ms)
         return Send(peer, encode_message(loan))
@@ -156,7 +156,7 @@ class Lender:
                 unknown = () if is_silent else unrecorded(self._ledger, list(open_loan.finished.values()))
                 offsets = [offset for offset, key in open_loan.finished.items() if key not in unknown]
                 self._uncount([open_loan.finished.pop(offset) for offset in offsets])
-                self._index.complete(open_loan.place, offsets)
+                self._index.complete(open_loan.origin, offsets)
             if is_silent:
                 self._take_back(open_loan, open_loan.keys)
             if is_silent or not (open_loan.keys or open_loan.finished):
@@ -164,11 +164,11 @@ class Lender:
 
     def keys_from(self, assignment: int) -> list[int]:
         """Return the lent keys that came from one assignment, which is one period of owning a partition."""
-        loans = (open_loan for open_loan in self._loans.values() if open_loan.place.assignment == assignment)
+        loans = (open_loan for open_loan in self._loans.values() if open_loan.origin.assignment == assignment)
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 
     def _take_back(self, open_loan: _OpenLoan, keys: dict[int, int]) -> None:
-        self._index.give_back(open_loan.place, list(keys), must_claim=True)
+        self._index.give_back(open_loan.origin, list(keys), must_claim=True)
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:

@@ -30,7 +30,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, keys_or_zeros
 from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
 POLL_S = (0.002, 0.05)  # shortly after a change, and when nothing has happened for a while
@@ -58,8 +58,8 @@ class Ordering:
 
     def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
         self._index, self._ledger, self._table = index, ledger, table
-        self._records: dict[RecordPlace, dict[int, _BlockedRecord]] = {}  # by offset, roughly oldest first
-        self._locations: dict[int, list[tuple[RecordPlace, int]]] = {}  # by key
+        self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}  # by offset, roughly oldest first
+        self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key
         self._orders: Counter[int] = Counter()  # the number of waiting records by order
         self._heads: dict[int, int] = {}  # by order
         self._unstable: set[int] = set()  # orders whose head can change without being executed; reread at each poll
@@ -77,9 +77,9 @@ class Ordering:
     def next_poll_s(self) -> float | None:
         return self._poll_s if self._locations else None
 
-    def waiting_in(self, place: RecordPlace) -> tuple[int, int]:
+    def waiting_in(self, origin: RecordOrigin) -> tuple[int, int]:
         """Return how many records of one queue and partition wait here, and when the oldest was submitted."""
-        records = self._records.get(place)
+        records = self._records.get(origin)
         return (len(records), next(iter(records.values())).submitted_ms) if records else (0, 0)
 
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
@@ -93,18 +93,18 @@ class Ordering:
         # All of the first batch had to wait. Look further ahead, and put back what exceeds `count`.
         more = self._hold_back_early(more, now)
         surplus = RecordGroup(queue, more.offsets[count:], more.keys[count:], more.values[count:])
-        self._index.restore(more.place, surplus, now)
+        self._index.restore(more.origin, surplus, now)
         return more.only(range(min(count, len(more.offsets))))
 
-    def remove(self, place: RecordPlace, offsets: Iterable[int]) -> dict[int, _BlockedRecord]:
+    def remove(self, origin: RecordOrigin, offsets: Iterable[int]) -> dict[int, _BlockedRecord]:
         """Forget those of these records that wait here, and return them by offset. They remain taken."""
-        records = self._records.get(place, {})
+        records = self._records.get(origin, {})
         removed = {offset: records.pop(offset) for offset in offsets if offset in records}
         if not records:
-            self._records.pop(place, None)
+            self._records.pop(origin, None)
         for offset, (order, key, value, _) in removed.items():
             self.cached_bytes -= len(value)
-            self._locations[key].remove((place, offset))
+            self._locations[key].remove((origin, offset))
             if not self._locations[key]:
                 del self._locations[key]
             self._orders[order] -= 1
@@ -116,8 +116,8 @@ class Ordering:
 
     def close(self, assignment: int) -> None:
         """Forget the records of an assignment (one period of owning a partition) that has ended."""
-        for place in [place for place in self._records if place.assignment == assignment]:
-            self.remove(place, list(self._records[place]))
+        for origin in [origin for origin in self._records if origin.assignment == assignment]:
+            self.remove(origin, list(self._records[origin]))
 
     def hurry(self, now: float) -> None:
         """Poll soon, because an ordered task has just finished on this node."""
@@ -131,14 +131,14 @@ class Ordering:
         # The orders whose head has been executed.
         moved = compress(self._heads, self._ledger.executed(list(self._heads.values())))
         heads = [self._refresh_head(order) for order in {*moved, *self._unstable}]
-        for place, records in self._remove_keys(heads).items():
+        for origin, records in self._remove_keys(heads).items():
             self._changed_s = now
-            self._index.give_back(place, [offset for offset, record in records.items() if not record.value])
+            self._index.give_back(origin, [offset for offset, record in records.items() if not record.value])
             rows = sorted(
                 (offset, encode_key(record.key), record.value) for offset, record in records.items() if record.value
             )
             if rows:
-                self._index.restore(place, RecordGroup(place.queue, *zip(*rows, strict=True)), now)
+                self._index.restore(origin, RecordGroup(origin.queue, *zip(*rows, strict=True)), now)
         # Back off with the time since the last change, and poll less often the more orders there are.
         self._poll_s = now + min(max(POLL_S[0], (now - self._changed_s) / 10), POLL_S[1]) + self._poll_cost_s()
         return self._review(now) if now >= self._review_s else []
@@ -151,8 +151,8 @@ class Ordering:
         """Complete records that were cancelled or run elsewhere, and confirm the keys that their submit has not."""
         self._review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
         keys = list(self._locations)
-        for place, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
-            self._index.complete(place, list(records))
+        for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
+            self._index.complete(origin, list(records))
         listed = cache(self._table.listed)
         self._unconfirmed = {
             (order, key): since_s
@@ -175,7 +175,7 @@ class Ordering:
             if not order or (head := head_and_keys(order)[0]) == key:
                 positions.append(at)
                 continue
-            self._add(records.place, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
+            self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
             self._start_watching(order, head)
             _, listed = head_and_keys(order)
             if key not in listed:  # the table lists an unconfirmed key negated, if at all
@@ -183,20 +183,20 @@ class Ordering:
                 self.hurry(now)
         return records.only(positions)
 
-    def _add(self, place: RecordPlace, offset: int, record: _BlockedRecord) -> None:
+    def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:
         if self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes:
             record = record._replace(value=b"")
-        self._records.setdefault(place, {})[offset] = record
-        self._locations.setdefault(record.key, []).append((place, offset))
+        self._records.setdefault(origin, {})[offset] = record
+        self._locations.setdefault(record.key, []).append((origin, offset))
         self._orders[record.order] += 1
         self.cached_bytes += len(record.value)
 
-    def _remove_keys(self, keys: Iterable[int]) -> dict[RecordPlace, dict[int, _BlockedRecord]]:
-        offsets: dict[RecordPlace, list[int]] = {}
+    def _remove_keys(self, keys: Iterable[int]) -> dict[RecordOrigin, dict[int, _BlockedRecord]]:
+        offsets: dict[RecordOrigin, list[int]] = {}
         for key in keys:
-            for place, offset in self._locations.get(key, ()):
-                offsets.setdefault(place, []).append(offset)
-        return {place: self.remove(place, chosen) for place, chosen in offsets.items()}
+            for origin, offset in self._locations.get(key, ()):
+                offsets.setdefault(origin, []).append(offset)
+        return {origin: self.remove(origin, chosen) for origin, chosen in offsets.items()}
 
     def _head_and_keys(self, order: int) -> tuple[int, KeyList]:
         listed = self._table.listed(order)

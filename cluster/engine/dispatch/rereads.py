@@ -70,8 +70,8 @@ class Rereads:
                 and subqueue not in self._open.values()
             ):
                 reading[Subqueue] += 1
-                place, (first, stop) = subqueue.place, subqueue.next_to_read()
-                requests.append(self._request(subqueue, place.topic, place.partition, first, stop, bytes_max))
+                origin, (first, stop) = subqueue.origin, subqueue.next_to_read()
+                requests.append(self._request(subqueue, origin.topic, origin.partition, first, stop, bytes_max))
         if may_sweep and not reading[Partition] and (found := self._sweep.next_range()) is not None:
             partition, first, stop = found
             requests.append(self._request(partition, partition.id.topic, partition.id.number, first, stop, SWEEP_BYTES))
@@ -79,9 +79,9 @@ class Rereads:
 
     def for_loan(self, records: RawRecords) -> Reread:
         """Return a new request for the bodies of borrowed records."""
-        place, offsets = records.place, records.offsets
+        origin, offsets = records.origin, records.offsets
         first, stop = min(offsets), max(offsets) + 1
-        return self._request(BorrowedBodies(records), place.topic, place.partition, first, stop, LOAN_BYTES)
+        return self._request(BorrowedBodies(records), origin.topic, origin.partition, first, stop, LOAN_BYTES)
 
     def answered(self, fetched: Fetched, now: float) -> Purpose:
         """Close the request that `fetched` answers, and return its purpose."""

@@ -19,7 +19,7 @@ from pyroaring import BitMap64
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.formats.log_record import RecordGroup
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 
 RECORD_OVERHEAD_BYTES = 130  # of the Python objects for one cached offset, key and value
 CHUNK_OVERHEAD_BYTES = 350
@@ -62,12 +62,12 @@ class Subqueue:
     """
 
     __slots__ = (
-        *("_chunks", "read_ahead", "cached", "cached_bytes", "open", "place", "record_bytes"),
+        *("_chunks", "read_ahead", "cached", "cached_bytes", "open", "origin", "record_bytes"),
         *("since_ms", "suspects", "swept_below", "swept_s", "uncached", "used_s"),
     )
 
-    def __init__(self, place: RecordPlace, *, suspects: int, now: float) -> None:
-        self.place, self.suspects = place, suspects
+    def __init__(self, origin: RecordOrigin, *, suspects: int, now: float) -> None:
+        self.origin, self.suspects = origin, suspects
         self.open, self.uncached = BitMap64(), BitMap64()
         self._chunks: deque[_Chunk] = deque()
         self.cached = self.cached_bytes = self.since_ms = self.read_ahead = self.swept_below = 0
@@ -133,7 +133,7 @@ class Subqueue:
         self.cached -= len(offsets)
         if self._chunks:
             self.since_ms = self._chunks[0].stored_ms
-        return RecordGroup(self.place.queue, offsets, keys, values)
+        return RecordGroup(self.origin.queue, offsets, keys, values)
 
     def evict(self, size: int) -> None:
         """Drop cached bodies from the tail until `size` bytes are free or none is left."""

@@ -140,9 +140,9 @@ class Sweep:
         # Offsets that are still wanted were not in the answer, so Kafka no longer has their records.
         for subqueue in list(current.partition.subqueues.values()) if wanted else ():
             if missing := wanted & subqueue.open:
-                self._index.remove(subqueue.place, list(missing))
-                self._ordering.remove(subqueue.place, missing)
-                out.append(Vanished(subqueue.place, len(missing)))
+                self._index.remove(subqueue.origin, list(missing))
+                self._ordering.remove(subqueue.origin, missing)
+                out.append(Vanished(subqueue.origin, len(missing)))
         return out
 
     def _copy_below(self, partition: Partition, now: float) -> int:
@@ -165,9 +165,9 @@ class Sweep:
 
     def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
         """Return whether to sweep a subqueue now. This resets `swept_below` if all its tasks must be seen again."""
-        queue = subqueue.place.queue
+        queue = subqueue.origin.queue
         # The tasks that wait behind another task with their order key, and when the oldest was submitted.
-        blocked, blocked_ms = self._ordering.waiting_in(subqueue.place)
+        blocked, blocked_ms = self._ordering.waiting_in(subqueue.origin)
         if not (waiting := subqueue.waiting + blocked):
             return False
         if self._node.rename(queue) is not None:
@@ -207,19 +207,19 @@ class Sweep:
         for action, positions in by_action.items():
             chosen = select(group, positions)
             if action:
-                self._index.give_back(subqueue.place, list(self._ordering.remove(subqueue.place, chosen.offsets)))
+                self._index.give_back(subqueue.origin, list(self._ordering.remove(subqueue.origin, chosen.offsets)))
             if action == "executed":
-                self._index.remove(subqueue.place, chosen.offsets)
+                self._index.remove(subqueue.origin, chosen.offsets)
             elif action == "renamed":
                 out += self._rename(subqueue, chosen, claims)
             elif action:
                 _, offsets, raw_keys, values = among(chosen, self._index.take_waiting(subqueue, chosen.offsets))
-                out += [Discard(RawRecords(subqueue.place, raw_keys, values, offsets), action)] if offsets else []
+                out += [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), action)] if offsets else []
                 self.counters["parked_cancelled"] += len(offsets)
             else:
                 values = [header_of(group.queue) + value for value in chosen.values]
-                out.append(Copy(subqueue.place, chosen.offsets, chosen.keys, values, subqueue.place.partition))
-                partition = self._index.partitions[subqueue.place.assignment]
+                out.append(Copy(subqueue.origin, chosen.offsets, chosen.keys, values, subqueue.origin.partition))
+                partition = self._index.partitions[subqueue.origin.assignment]
                 partition.copied_ms |= dict.fromkeys(chosen.keys, subqueue.stored_ms(chosen.values[0]))
                 self.copied_busy.update(filter(self._is_busy, (keys[at] for at in positions)))
                 self.counters["copied_forward"] += len(values)
@@ -230,7 +230,7 @@ class Sweep:
 
     def _action_for(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, "renamed", or "" if it stays as it is."""
-        queue = subqueue.place.queue
+        queue = subqueue.origin.queue
         try:
             envelope = decode_envelope(value)
         except RecordError:
@@ -256,8 +256,8 @@ class Sweep:
             )
         self.counters["parked_renamed"] += len(values)
         self.copies_in_flight += len(values)
-        partition = None if is_legacy(subqueue.place.topic) else subqueue.place.partition
-        return [Copy(subqueue.place, group.offsets, group.keys, values, partition)]
+        partition = None if is_legacy(subqueue.origin.topic) else subqueue.origin.partition
+        return [Copy(subqueue.origin, group.offsets, group.keys, values, partition)]
 
 
 def _may_have_run(claim: Claim | None) -> bool:

@@ -53,7 +53,7 @@ from quorate.cluster.engine.dispatch.upkeep import Upkeep
 from quorate.cluster.values.formats.envelope import keys_or_zeros
 from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
 from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim
 
 HANDLER_IN_FLIGHT_MAX = 20_000  # tasks of one handler that wait for a claim, a check or a mark
@@ -156,38 +156,38 @@ class TaskQueues:
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
         """Start as many due tasks from a delay topic as the free slots allow. The others go to the task topic."""
-        queue, count = records.place.queue, 0
+        queue, count = records.origin.queue, 0
         if slots is not None and self._may_run(queue) and not self._is_restricted(queue):
             count = slots.room(queue.handler, queue.kind)
         if records.offsets[count:]:
-            self._out.append(TierResult(records.place, records.offsets[count:], is_finished=False))
+            self._out.append(TierResult(records.origin, records.offsets[count:], is_finished=False))
         if count:
             self._start(records.only(range(min(count, len(records.offsets)))))
         return self._instructions()
 
-    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> list[Instruction]:
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are finished."""
-        self._count(place.queue, -len(offsets))
-        self._settle(place, offsets, is_finished=True)
-        if place.queue.ordered:
+        self._count(origin.queue, -len(offsets))
+        self._settle(origin, offsets, is_finished=True)
+        if origin.queue.ordered:
             self._ordering.hurry(self._now)
         return self._instructions()
 
-    def give_back(self, place: RecordPlace, offsets: Sequence[int]) -> list[Instruction]:
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are to be dispatched again."""
-        self._count(place.queue, -len(offsets))
+        self._count(origin.queue, -len(offsets))
         self.counters["parked_again"] += len(offsets)
-        self._settle(place, offsets, is_finished=False)
+        self._settle(origin, offsets, is_finished=False)
         return self._instructions()
 
     def copied(self, copy: Copy, positions: Sequence[int]) -> None:
         """Record that all replicas have the copies at these positions."""
         offsets = {copy.offsets[at] for at in positions}
         self._sweep.copies_in_flight -= len(positions)
-        self._index.remove(copy.place, list(offsets))
-        self._ordering.remove(copy.place, offsets)
+        self._index.remove(copy.origin, list(offsets))
+        self._ordering.remove(copy.origin, offsets)
         keys = keys_or_zeros([copy.keys[at] for at in positions])
-        self._held.discard(keys, lambda entry: entry[0] == copy.place and entry[1] in offsets)
+        self._held.discard(keys, lambda entry: entry[0] == copy.origin and entry[1] in offsets)
 
     def ran(self, queue: QueueId, extra_s: float) -> None:
         """Record by how much a tenant's task ran longer than its handler's mean."""
@@ -203,7 +203,7 @@ class TaskQueues:
         for _, ask, _ in self._borrower.asks.values():
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in self._rereads.loans():
-            slots.reserve(records.place.queue.handler, records.place.queue.kind, len(records.offsets))
+            slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
         for handler, kind in self.tenants.awaited(now):
             slots.reserve(handler, kind, 1)
         self._dispatcher.run(slots, self._may_run, partial(self._take, slots))
@@ -221,10 +221,10 @@ class TaskQueues:
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
         self._refresh_rules()
         finished, free = self._held.poll(self._is_busy, now)
-        for place, offset in finished:
-            self._index.complete(place, [offset])
-        for place, offset in free:
-            self._index.give_back(place, [offset])
+        for origin, offset in finished:
+            self._index.complete(origin, [offset])
+        for origin, offset in free:
+            self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
         for ask in self._borrower.expire(now):
@@ -311,7 +311,7 @@ class TaskQueues:
     def _start(self, records: RawRecords) -> int:
         """Deliver the records that pass `_admit`, and return how many."""
         records, _, claims = self._admit(records, is_lending=False)
-        queue = records.place.queue
+        queue = records.origin.queue
         if records.offsets:
             if self._is_restricted(queue):
                 records = records._replace(must_claim=True)
@@ -321,7 +321,7 @@ class TaskQueues:
 
     def _admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
         """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims."""
-        place, keys = records.place, keys_or_zeros(records.keys)
+        origin, keys = records.origin, keys_or_zeros(records.keys)
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
         executed = self._ledger.executed(keys)  # second, because a claim disappears when its key is executed
         busy = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
@@ -332,38 +332,38 @@ class TaskQueues:
             busy.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
         if busy or any(executed):
             rows = list(zip(keys, records.offsets, executed, strict=True))
-            self._settle(place, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
-            self._hold(place, [(key, offset) for key, offset, is_executed in rows if key in busy and not is_executed])
+            self._settle(origin, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
+            self._hold(origin, [(key, offset) for key, offset, is_executed in rows if key in busy and not is_executed])
             positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in busy]
             records, keys = records.only(positions), [keys[at] for at in positions]
         if (
             records.suspect_below
-            and place.source is Source.INDEX
-            and (subqueue := self._index.subqueue(place)) is not None
+            and origin.source is Source.INDEX
+            and (subqueue := self._index.subqueue(origin)) is not None
         ):
             subqueue.suspects -= len(keys)  # only the first tasks after an owner's death need a precautionary claim
         return records, keys, claims
 
-    def _hold(self, place: RecordPlace, rows: Sequence[tuple[int, int]]) -> None:
+    def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
         """Hold `(key, offset)` pairs until their keys are free. Borrowed and delayed records go back instead."""
-        if place.source is not Source.INDEX:
-            self._settle(place, [offset for _, offset in rows], is_finished=False)
+        if origin.source is not Source.INDEX:
+            self._settle(origin, [offset for _, offset in rows], is_finished=False)
             return
         self.counters["parked"] += len(rows)
         for key, offset in rows:
-            self._held.add(place, key, offset)
+            self._held.add(origin, key, offset)
 
-    def _settle(self, place: RecordPlace, offsets: Sequence[int], *, is_finished: bool) -> None:
+    def _settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
         """Report finished or returned records to their source: the index, the lender or a delay tier."""
         if not offsets:
             return
-        match place.source:
+        match origin.source:
             case Source.INDEX:
-                (self._index.complete if is_finished else self._index.give_back)(place, offsets)
+                (self._index.complete if is_finished else self._index.give_back)(origin, offsets)
             case Source.LOAN:
-                self._borrower.settle(place, offsets, is_finished=is_finished)
+                self._borrower.settle(origin, offsets, is_finished=is_finished)
             case Source.TIER:
-                self._out.append(TierResult(place, offsets, is_finished, was_dispatched=True))
+                self._out.append(TierResult(origin, offsets, is_finished, was_dispatched=True))
 
     def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool) -> None:
         count = min(ask.tasks, LOAN_TASKS_MAX)
@@ -376,10 +376,10 @@ class TaskQueues:
 
     def _borrow(self, peer: str, loan: loans.Loan) -> None:
         """Start the tasks of a loan, request their bodies if it has none, or return it if it is no longer wanted."""
-        ask, place = self._borrower.accept(peer, loan)
+        ask, origin = self._borrower.accept(peer, loan)
         stored_s = self._now - loan.waited_ms / 1000
         records = RawRecords(
-            place,
+            origin,
             loan.keys,
             loan.values,
             loan.offsets,
@@ -390,7 +390,7 @@ class TaskQueues:
         if ask is not None:
             self._count(ask.queue, -ask.tasks)
         if ask is None or not self._may_run(ask.queue):
-            self._settle(place, loan.offsets, is_finished=False)
+            self._settle(origin, loan.offsets, is_finished=False)
         elif loan.values:
             self.counters["borrowed"] += self._start(records)
         elif loan.offsets:
@@ -407,14 +407,14 @@ class TaskQueues:
             case Partition():
                 for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
                     if isinstance(instruction, Discard):
-                        self._count(instruction.records.place.queue, len(instruction.records.offsets))
+                        self._count(instruction.records.origin.queue, len(instruction.records.offsets))
                     self._out.append(instruction)
             case _:
                 self._start_borrowed(purpose.records, fetched)
 
     def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:
         """Start the tasks of a loan whose bodies were read. An offset may hold another record after a broker failover."""
-        groups = (group for group in fetched.groups if group.queue == records.place.queue)
+        groups = (group for group in fetched.groups if group.queue == records.origin.queue)
         found = {
             (offset, key): value
             for group in groups
@@ -422,8 +422,8 @@ class TaskQueues:
         }
         values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
         missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
-        self._count(records.place.queue, -len(values))
-        self._settle(records.place, missing, is_finished=False)
+        self._count(records.origin.queue, -len(values))
+        self._settle(records.origin, missing, is_finished=False)
         if positions := [at for at, value in enumerate(values) if value]:
             self.counters["borrowed"] += self._start(records._replace(values=values).only(positions))
 

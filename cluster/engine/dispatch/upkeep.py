@@ -50,10 +50,10 @@ class Upkeep:
         counts: dict[tuple[str, str], QueueCount] = {}
         in_doubt = self._held.in_doubt()
         for subqueue in self._index.subqueues():
-            queue, waiting, held = subqueue.place.queue, subqueue.waiting, self._held.counts.get(subqueue.place, 0)
+            queue, waiting, held = subqueue.origin.queue, subqueue.waiting, self._held.counts.get(subqueue.origin, 0)
             if queue != UNREADABLE:
                 # Tasks that wait behind another with their order key are outside the subqueue, but count as waiting.
-                ordered, since_ms = self._ordering.waiting_in(subqueue.place)
+                ordered, since_ms = self._ordering.waiting_in(subqueue.origin)
                 if waiting:  # use the older time; 0 means that there is none
                     since_ms = min(since_ms or subqueue.since_ms, subqueue.since_ms)
                 waiting += ordered
@@ -67,7 +67,7 @@ class Upkeep:
                     held=held,
                     queues=1,
                     since_ms=since_ms,
-                    in_doubt=in_doubt.get(subqueue.place, 0),
+                    in_doubt=in_doubt.get(subqueue.origin, 0),
                     ordered=ordered,
                 )
                 handler_kind = queue.handler, queue.kind

@@ -116,8 +116,8 @@ class Batches:
             del store.undisturbed[key]
         records = list(map(store.records.pop, marked))
         store.held_bytes -= sum([len(record.value) for record in records])
-        for place, group in groupby(records, attrgetter("place")):
-            self._steps.out.completed.setdefault(place, []).extend([record.offset for record in group])
+        for origin, group in groupby(records, attrgetter("origin")):
+            self._steps.out.completed.setdefault(origin, []).extend([record.offset for record in group])
         if not others:
             return []
         remaining = set(others)

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from quorate.cluster.engine.life.fast_path_events import Ending
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.executor import Guarantee, Task
 from quorate.executor.retries import DEATHS
 
@@ -47,7 +47,7 @@ class Record(NamedTuple):
     Attributes:
         task: The run to start, without its attempt number.
         after: The failed attempt that produced this record, or 0 for the first record.
-        place: The queue and partition that the record came from.
+        origin: The queue and partition that the record came from.
         value: The record's bytes, from which copies are made.
         deaths: Node deaths that the task may have caused before this record was claimed.
         retry_of: The key of the dead task that an operator retried as this one, or 0.
@@ -56,7 +56,7 @@ class Record(NamedTuple):
 
     task: Task
     after: int
-    place: RecordPlace
+    origin: RecordOrigin
     offset: int
     terms: Terms
     value: bytes = b""

@@ -125,10 +125,10 @@ class WriteAcked:
 class Revoked:
     """This node's ownership of a partition, or a loan of tasks from another node, has ended.
 
-    None of the tasks from that `origin` starts any more. Its runs without a claim come as `RunsAdopted`.
+    None of the tasks from that assignment or loan starts any more. Its runs without a claim come as `RunsAdopted`.
     """
 
-    origin: tuple[Source, int]
+    assignment_id: tuple[Source, int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -54,11 +54,11 @@ def describe_end(ending: Ending, outcome: Outcome, record: Record, planner: Retr
 
 def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner, now_ms: int) -> NextAttempt:
     """Return the record of the next attempt, and the delay topic for it."""
-    envelope = decode_envelope(with_tenant(record.value, record.place.queue.tenant))
+    envelope = decode_envelope(with_tenant(record.value, record.origin.queue.tenant))
     return planner.retry(
         # `PROMISED` records the guarantee under which this attempt ran, in case the handler is renamed later.
         replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
-        record.place.queue.priority,
+        record.origin.queue.priority,
         attempt=instruction.attempt,
         after_s=instruction.after_s,
         rule=instruction.rule if instruction.is_counted else None,
@@ -72,8 +72,8 @@ def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner,
 def dead_record(instruction: StoreDead, record: Record, planner: RetryPlanner, now_ms: int) -> bytes:
     """Return the task's record for the dead-letter queue, with the history of its attempts."""
     attempts = planner.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
-    queue = record.place.queue
+    queue = record.origin.queue
     value = with_tenant(record.value, queue.tenant)
     # A dead record stores the task's lane (cost class) and priority in the form of a topic name.
-    origin = lane_topic(planner.prefix, queue.lane, queue.priority)
-    return encode_dead(instruction.reason, value, attempts=attempts, topic=origin, classes=instruction.classes)
+    topic = lane_topic(planner.prefix, queue.lane, queue.priority)
+    return encode_dead(instruction.reason, value, attempts=attempts, topic=topic, classes=instruction.classes)

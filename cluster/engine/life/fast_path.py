@@ -49,11 +49,11 @@ from quorate.cluster.engine.life.fast_path_events import (
     Undecodable,
 )
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
-from quorate.cluster.values.log.records import RecordPlace, Source
+from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.executor import Task
 
 _new = tuple.__new__  # called with (Task, fields); twice as fast as Task._make
-Entry = tuple[RecordPlace, int, bytes]  # a record's place (its queue and partition), offset and value
+Entry = tuple[RecordOrigin, int, bytes]  # a record's origin (its queue and partition), offset and value
 
 
 class FastPath:
@@ -79,12 +79,12 @@ class FastPath:
         """Return the running and queued keys, oldest first. The copy is atomic, so any thread may call this."""
         return list(self._running)
 
-    def record(self, key: int) -> tuple[RecordPlace, bytes, Envelope] | None:
-        """Return the place, value and envelope of a running or queued task, or None."""
+    def record(self, key: int) -> tuple[RecordOrigin, bytes, Envelope] | None:
+        """Return the origin, value and envelope of a running or queued task, or None."""
         entry = self._running.get(key)
         return None if entry is None else (entry[0], entry[2], decode_envelope(entry[2]))
 
-    def place(self, key: int) -> RecordPlace | None:
+    def origin(self, key: int) -> RecordOrigin | None:
         entry = self._running.get(key)
         return None if entry is None else entry[0]
 
@@ -94,9 +94,9 @@ class FastPath:
         found = [(key, entry[2]) for key, entry in entries if entry is not None]
         return [key for key, _ in found], [value for _, value in found]
 
-    def keys_from(self, origin: tuple[Source, int]) -> list[int]:
+    def keys_from(self, assignment_id: tuple[Source, int]) -> list[int]:
         """Return the keys in flight whose records came from one owned partition, or one loan from a node."""
-        return [key for key, entry in (self._running | self._ended).items() if entry[0].origin == origin]
+        return [key for key, entry in (self._running | self._ended).items() if entry[0].assignment_id == assignment_id]
 
     def is_becoming_final(self, key: int) -> bool:
         """Return whether the task's mark is in progress, or waits only for a Kafka write."""
@@ -136,7 +136,7 @@ class FastPath:
             case Stored():
                 return self._stored(event.keys)
             case Undecodable():
-                offset = Complete(place=event.place, offsets=[event.offset])
+                offset = Complete(origin=event.origin, offsets=[event.offset])
                 return [
                     StoreDead(key=None, raw_key=event.raw_key, value=event.value, reason=event.reason, complete=offset)
                 ]
@@ -146,9 +146,9 @@ class FastPath:
     def _delivered(self, event: Delivered) -> list[Instruction]:
         """Run the new tasks. A record of a key in flight is kept as a duplicate, and one with a disposal is not run."""
         keys = event.keys
-        entries = zip(repeat(event.place), event.offsets, event.values)
+        entries = zip(repeat(event.origin), event.offsets, event.values)
         handlers, kinds, arguments, _ = event.columns
-        level = LEVELS[event.place.queue.priority]
+        level = LEVELS[event.origin.queue.priority]
         expires_ms = map(event.expires_ms.get, keys, repeat(0)) if event.expires_ms else repeat(0)
         traces = map(event.traces.get, keys, repeat("")) if event.traces else repeat("")
         metadata = map(event.metadata.get, keys, repeat(b"")) if event.metadata else repeat(b"")
@@ -221,7 +221,7 @@ class FastPath:
                 del self._running[key]
                 return [self._dispose(key, entry, Drop(outcome="expired"))]
             case Ending.RETURNED | Ending.LOST:
-                return [GiveBack(place=place, offsets=[offset]) for place, offset, _ in self.remove_running(key)]
+                return [GiveBack(origin=origin, offsets=[offset]) for origin, offset, _ in self.remove_running(key)]
             case Ending.FAILED | Ending.DIED | Ending.MISSING:
                 raise ValueError(f"key {key} ended as {event.ending.value}: it is to be claimed first")
             case _:
@@ -239,11 +239,11 @@ class FastPath:
         entries = [entry for entry in map(self._ended.pop, keys, repeat(None)) if entry is not None]
         self.held_bytes -= sum(len(entry[2]) for entry in entries)
         instructions: list[Instruction] = [
-            Complete(place=place, offsets=[entry[1] for entry in group])
-            for place, group in groupby(entries, itemgetter(0))
+            Complete(origin=origin, offsets=[entry[1] for entry in group])
+            for origin, group in groupby(entries, itemgetter(0))
         ]
         if self._duplicates:
             for key in keys:
-                for place, offset, _ in self._pop_duplicates(key):
-                    instructions.append(Complete(place=place, offsets=[offset]))
+                for origin, offset, _ in self._pop_duplicates(key):
+                    instructions.append(Complete(origin=origin, offsets=[offset]))
         return instructions

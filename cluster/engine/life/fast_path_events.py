@@ -3,7 +3,7 @@
 The *fast path* runs first attempts of at-least-once tasks without a claim. A *key* is a task's integer ID. The *ledger*
 is the state that Raft replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a
 key, and a *mark* records the key as *executed*: finished, with any outcome. A record is *completed* when its offset may
-be committed. A `RecordPlace` is the queue and partition that records came from.
+be committed. A `RecordOrigin` is the queue and partition that records came from.
 
 They carry batches as columns, so a task costs only a few dictionary operations. At 100,000 tasks per second, one object
 per task and step would exceed the whole time budget. Rare cases, such as failures and purges, are handled key by key.
@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from quorate.cluster.values.formats.envelope import Columns
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.cluster.values.log.topics import QUEUES
 from quorate.executor import Level, Task
 
@@ -61,7 +61,7 @@ class Delivered:
     only the tasks that set them. `stored_s` is when the first record was stored, on the monotonic clock.
     """
 
-    place: RecordPlace
+    origin: RecordOrigin
     keys: Sequence[int]
     offsets: Sequence[int]
     values: Sequence[bytes]
@@ -80,7 +80,7 @@ class Undecodable:
     raw_key: bytes
     value: bytes
     reason: str
-    place: RecordPlace
+    origin: RecordOrigin
     offset: int
 
 
@@ -166,9 +166,9 @@ class Mark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Complete:
-    """Complete these offsets. This counts only within the period of ownership or the loan that `place` names."""
+    """Complete these offsets. This counts only within the period of ownership or the loan that `origin` names."""
 
-    place: RecordPlace
+    origin: RecordOrigin
     offsets: Sequence[int]
 
 
@@ -176,7 +176,7 @@ class Complete:
 class GiveBack:
     """Dispatch these unfinished records again. This node has nothing in progress for them."""
 
-    place: RecordPlace
+    origin: RecordOrigin
     offsets: Sequence[int]
 
 

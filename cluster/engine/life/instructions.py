@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from quorate.cluster.engine.life.fast_path_events import Complete as Complete
 from quorate.cluster.engine.life.fast_path_events import GiveBack as GiveBack
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Outcome
 from quorate.executor import Task
 
@@ -212,7 +212,7 @@ class InstructionBuffer:
         self.unclaimed_marks: dict[str, list[int]] = {}
         self.fails: list[Pair] = []
         self.releases: list[Pair] = []
-        self.completed: dict[RecordPlace, list[int]] = {}
+        self.completed: dict[RecordOrigin, list[int]] = {}
         self.unbatched: list[StoreRetry | StoreDead | Doubt | GiveBack] = []
 
     def instructions(self, session: int) -> list[Instruction]:
@@ -229,7 +229,7 @@ class InstructionBuffer:
         out += (MarkUnclaimed(keys=keys, outcome=outcome) for outcome, keys in self.unclaimed_marks.items())
         if self.fails:
             out.append(Fail(pairs=self.fails))
-        out += (Complete(place=place, offsets=offsets) for place, offsets in self.completed.items())
+        out += (Complete(origin=origin, offsets=offsets) for origin, offsets in self.completed.items())
         if self.claims:
             out.append(Claim(pairs=self.claims))
         if self.checks:

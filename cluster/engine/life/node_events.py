@@ -41,20 +41,20 @@ class NodeEvents:
         task.is_partition_revoked = task.is_claiming = True
         self._steps.out.claims.append((task.key, task.record.after))
 
-    def revoked(self, origin: tuple[Source, int]) -> None:
+    def revoked(self, assignment_id: tuple[Source, int]) -> None:
         """Start nothing more from a partition or loan that this node has lost, and claim its unclaimed runs."""
         for task in self._store.all():
-            self._give_back_duplicates(task, origin)
-            if task.record.place.origin == origin:
+            self._give_back_duplicates(task, assignment_id)
+            if task.record.origin.assignment_id == assignment_id:
                 self._stop_starting(task)
                 if task.state is State.RUNNING and not (task.attempt or task.is_claiming):
                     self._claim_running(task)
 
-    def _give_back_duplicates(self, task: ClaimedTask, origin: tuple[Source, int] | None) -> None:
-        """Give back the further records of a key that came from `origin`, or all of them."""
+    def _give_back_duplicates(self, task: ClaimedTask, assignment_id: tuple[Source, int] | None) -> None:
+        """Give back the further records of a key that came from `assignment_id`, or all of them."""
         duplicates, task.duplicates = task.duplicates, []
         for record in duplicates:
-            if origin in (None, record.place.origin):
+            if assignment_id in (None, record.origin.assignment_id):
                 self._steps.give_back(record)
             else:
                 task.duplicates.append(record)

@@ -93,7 +93,7 @@ class RecordSorter:
 
     def _none_is_cancelled(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
         """Return whether none of these tasks is purged or being cancelled."""
-        queue, rules, unwanted = records.place.queue, self._rules(), self._unwanted()
+        queue, rules, unwanted = records.origin.queue, self._rules(), self._unwanted()
         if unwanted and any(key in unwanted for key in keys):
             return False
         if rules.is_plain(queue.handler):  # no purge applies to the handler
@@ -104,7 +104,7 @@ class RecordSorter:
         self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None
     ) -> list[Event | RecordsArrived]:
         """Sort a batch record by record. With `drop`, every task is to be marked instead of run."""
-        place, events = records.place, list[Event | RecordsArrived]()
+        origin, events = records.origin, list[Event | RecordsArrived]()
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
         disposals: dict[int, Disposal] = {}
@@ -113,10 +113,12 @@ class RecordSorter:
             try:
                 key, envelope = decode_key(raw_key), decode_envelope(value)
             except RecordError as error:
-                events.append(Undecodable(raw_key=raw_key, value=value, reason=str(error), place=place, offset=offset))
+                events.append(
+                    Undecodable(raw_key=raw_key, value=value, reason=str(error), origin=origin, offset=offset)
+                )
                 continue
             disposal: Disposal | None = drop  # what to do instead of running the task
-            if rules.is_purged(envelope.handler, place.queue.lane, envelope.submitted_ms):
+            if rules.is_purged(envelope.handler, origin.queue.lane, envelope.submitted_ms):
                 disposal = Drop()
             try:
                 terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
@@ -131,7 +133,7 @@ class RecordSorter:
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
                 # This task may have killed the previous owner. An unclaimed first run leaves no trace in the ledger, so
                 # count that death here. Ordered and tenant-limited tasks are always claimed, which leaves one.
-                is_limited = place.queue.ordered or (bool(place.queue.tenant) and envelope.handler in rules.tenants)
+                is_limited = origin.queue.ordered or (bool(origin.queue.tenant) and envelope.handler in rules.tenants)
                 claimed.append(record._replace(deaths=1) if is_first_run and is_suspect and not is_limited else record)
                 continue
             if disposal is not None or key in unwanted:
@@ -143,8 +145,8 @@ class RecordSorter:
 
 
 def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> Delivered:
-    place, _, values, offsets, _, _, stored_s = records
-    return Delivered(place=place, keys=keys, offsets=offsets, values=values, columns=columns, stored_s=stored_s)
+    origin, _, values, offsets, _, _, stored_s = records
+    return Delivered(origin=origin, keys=keys, offsets=offsets, values=values, columns=columns, stored_s=stored_s)
 
 
 def _delivered_with_options(
@@ -168,14 +170,14 @@ def _record(
     records: RawRecords, key: int, envelope: Envelope, offset: int, terms: Terms, value: bytes, claim: Claim | None
 ) -> Record:
     """Return the `Record` of a task that is to be claimed. `claim` is the ledger's entry for its key, if any."""
-    task = task_of(key, envelope, records.place.queue.priority, records.stored_s)
+    task = task_of(key, envelope, records.origin.queue.priority, records.stored_s)
     released = 0
     if claim is not None and claim.after == envelope.after:
         # Only a claim that is still held, and the claim that it recovered, can have ended in a node death.
         # Each of the two booleans takes one attempt off those that are known to have ended otherwise.
         released = claim.attempt - claim.standing() - claim.disturbed
     deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
-    return Record(task, envelope.after, records.place, offset, terms, value, deaths, retry_of, released)
+    return Record(task, envelope.after, records.origin, offset, terms, value, deaths, retry_of, released)
 
 
 def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) -> Task:
@@ -192,12 +194,12 @@ def _records_to_claim(
 ) -> list[Record]:
     """Return the records of a batch in which none has options."""
     handlers, kinds, arguments, _ = columns
-    level, zeros = LEVELS[records.place.queue.priority], repeat(0)
+    level, zeros = LEVELS[records.origin.queue.priority], repeat(0)
     # The last fields of `Task`: level, lease, expires_ms, stored_s, answered, trace and metadata.
     fixed = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
     tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *fixed, strict=False))
-    # The fields of `Record`: task, after, place, offset, terms and value. The three remaining ones are 0.
-    fields = tasks, zeros, repeat(records.place), records.offsets, map(terms.__getitem__, handlers), records.values
+    # The fields of `Record`: task, after, origin, offset, terms and value. The three remaining ones are 0.
+    fields = tasks, zeros, repeat(records.origin), records.offsets, map(terms.__getitem__, handlers), records.values
     return list(map(_new, repeat(Record), zip(*fields, zeros, zeros, zeros, strict=False)))
 
 

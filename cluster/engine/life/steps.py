@@ -165,7 +165,7 @@ class Steps:
     # -- final steps
 
     def complete(self, record: Record) -> None:
-        self.out.completed.setdefault(record.place, []).append(record.offset)
+        self.out.completed.setdefault(record.origin, []).append(record.offset)
 
     def finish(self, task: ClaimedTask, *, is_final: bool) -> None:
         """Complete the task's record. `is_final` means that its key is executed, so its other records complete too."""
@@ -179,7 +179,7 @@ class Steps:
             self._claim_next_duplicate([each for each in task.duplicates if each not in settled])
 
     def give_back(self, record: Record) -> None:
-        self.out.unbatched.append(GiveBack(place=record.place, offsets=[record.offset]))
+        self.out.unbatched.append(GiveBack(origin=record.origin, offsets=[record.offset]))
 
     def drop(self, task: ClaimedTask) -> None:
         """Give the record back unfinished. The task must have no step in progress, and no claim to end."""

@@ -211,7 +211,7 @@ class TaskLife:
             case RunsAdopted():
                 self._node_events.adopted(event)
             case Revoked():
-                self._node_events.revoked(event.origin)
+                self._node_events.revoked(event.assignment_id)
             case SessionOpened():
                 self._node_events.session_opened(event.session)
             case LeaseChanged():

@@ -26,7 +26,7 @@ class ForeignTopics(SettingsError):
 
 def token_of(owner: Owner | None) -> str:
     """Return the value of `--take-over-topics` that allows a takeover from this owner."""
-    return UNOWNED if owner is None else f"{owner.cluster[-8:]}-{owner.place}"  # `place` is the owner record's offset
+    return UNOWNED if owner is None else f"{owner.cluster[-8:]}-{owner.offset}"
 
 
 def is_same_deployment(owner: Owner, members: Collection[str], host: str) -> bool:

@@ -10,8 +10,8 @@ task topic, the offsets are committed, and the next owner reads the rest again.
 
 The flow thread is the one thread that owns a node's queues and its tasks in flight. Ownership comes as *grants*: a
 grant for number N covers partition N of every tier, and its epoch changes with the owner. A *claim* is an entry in the
-replicated ledger that gives one node the right to run a task, and a *mark* records there that the task was executed. A
-*place* (`RecordPlace`) identifies a batch of offered tasks.
+replicated ledger that gives one node the right to run a task, and a *mark* records there that the task was executed. An
+*origin* (`RecordOrigin`) identifies a batch of offered tasks.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
 from quorate.cluster.values.formats.log_record import queue_of
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.values.log.topics import DUE, dead_topic, delay_topic, delay_topics, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
@@ -77,7 +77,7 @@ class DueTaskSink(Protocol):
 
     def offer_due(self, records: RawRecords) -> None: ...
 
-    def revoked(self, place: RecordPlace) -> None:
+    def revoked(self, origin: RecordOrigin) -> None:
         """Claim the tasks from this source that are still running."""
 
 
@@ -164,13 +164,13 @@ class Delayer:
         """Return whether the handover of this grant is complete."""
         return (number, epoch) in self._released
 
-    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None:
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         """Report that offered tasks are marked. Any thread may call this."""
-        self._callbacks.append(lambda: self._flow.ran(self._runs.end(place, offsets)))
+        self._callbacks.append(lambda: self._flow.ran(self._runs.end(origin, offsets)))
 
-    def give_back(self, place: RecordPlace, offsets: Sequence[int], was_dispatched: bool) -> None:
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None:
         """Return offered tasks, so that they move to the task topic. Any thread may call this."""
-        self._callbacks.append(partial(self._requeue, place, offsets, was_dispatched))
+        self._callbacks.append(partial(self._requeue, origin, offsets, was_dispatched))
 
     def _run(self) -> None:
         try:
@@ -220,8 +220,8 @@ class Delayer:
         for each in partitions:
             self._truncation.forget(each)
             self._flow.revoked(self._partitions.pop(each))
-        for place in self._runs.drop(number):
-            self._sink.revoked(place)
+        for origin in self._runs.drop(number):
+            self._sink.revoked(origin)
 
     def _step(self) -> None:
         """Wait for a record or the next due time, fire the due tasks, and then do the periodic work."""
@@ -298,32 +298,32 @@ class Delayer:
         for moving in sorted(run.records):  # they fire in the order of their due times, but offsets must ascend
             by_partition.setdefault(moving.tier_partition, []).append(moving)
         for records in by_partition.values():
-            place = self._runs.begin(run.queue, records, now)
+            origin = self._runs.begin(run.queue, records, now)
             _, offsets, keys, values = zip(*records, strict=True)
             # If a previous owner may have died while running these tasks, all of them are suspect and must be claimed.
             self._sink.offer_due(
-                RawRecords(place, keys, values, offsets, suspect_below=ABOVE_ALL_OFFSETS * run.is_taken_over)
+                RawRecords(origin, keys, values, offsets, suspect_below=ABOVE_ALL_OFFSETS * run.is_taken_over)
             )
 
-    def _requeue(self, place: RecordPlace, offsets: Sequence[int], must_claim: bool) -> None:
+    def _requeue(self, origin: RecordOrigin, offsets: Sequence[int], must_claim: bool) -> None:
         """Move offered tasks to the task topic. With `must_claim`, they will be claimed before they run."""
-        records = self._runs.end(place, offsets)
+        records = self._runs.end(origin, offsets)
         if must_claim:
             records = [moving._replace(value=to_be_claimed(moving.value)) for moving in records]
-        self._execute(self._flow.requeue(place.queue, records))
+        self._execute(self._flow.requeue(origin.queue, records))
 
     def _revoke_slow_runs(self, now: float) -> None:
         """Revoke offered tasks that are slow or being handed over, and requeue each once it has been claimed."""
-        for place in self._runs.give_up(now, self._leaving):
-            self._sink.revoked(place)
+        for origin in self._runs.give_up(now, self._leaving):
+            self._sink.revoked(origin)
         revoked = self._runs.given_up()
         keys = [decode_key(moving.key) for _, moving in revoked]
         claims = self._keys.claims(keys)  # read first, because a claim disappears when its key is executed
-        for (place, moving), claim, is_executed in zip(revoked, claims, self._keys.executed(keys), strict=True):
+        for (origin, moving), claim, is_executed in zip(revoked, claims, self._keys.executed(keys), strict=True):
             if is_executed:
-                self._flow.ran(self._runs.end(place, [moving.offset]))
+                self._flow.ran(self._runs.end(origin, [moving.offset]))
             elif claim is not None:
-                self._requeue(place, [moving.offset], must_claim=True)
+                self._requeue(origin, [moving.offset], must_claim=True)
 
     def _commit(self) -> None:
         """Commit the finished offsets, once the ledger has flushed the marks of their tasks to disk."""

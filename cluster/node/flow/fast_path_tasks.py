@@ -123,11 +123,11 @@ class FastPathTasks:
                 records = list(zip(map(encode_key, keys), results, strict=True))
                 self.store.store(instruction, results_topic(self._prefix), records)
             case StoreDead(key=key, value=value, queue=queue):
-                raw_key, origin = instruction.raw_key, ""
+                raw_key, topic = instruction.raw_key, ""
                 if key is not None and queue is not None:
                     self._notes.note(key, value, RunState.DEAD, error=instruction.reason)
                     self.dead_lettered[decode_envelope(value).handler] += 1
                     raw_key, value = encode_key(key), with_tenant(value, queue.tenant)
-                    origin = lane_topic(self._prefix, queue.lane, queue.priority)
-                dead = encode_dead(instruction.reason, value, topic=origin)
+                    topic = lane_topic(self._prefix, queue.lane, queue.priority)
+                dead = encode_dead(instruction.reason, value, topic=topic)
                 self.store.store(instruction, dead_topic(self._prefix), [(raw_key, dead)])

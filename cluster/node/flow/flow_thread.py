@@ -6,8 +6,8 @@ pass through its loop is called a *turn*.
 
 `TaskQueues` decides which queued tasks start next. It keeps an *index* of the unfinished records in this node's
 partitions, and *lends* tasks to nodes with free workers. `TasksInFlight` takes over the tasks that start here. A record
-is *settled* when it is completed, or given back to its queue. A *place* (`RecordPlace`) names the queue and the origin
-of records.
+is *settled* when it is completed, or given back to its queue. An *origin* (`RecordOrigin`) names the queue and the
+partition of records.
 
 The scanner reads the task topic, the delay tiers are the topics in which delayed tasks wait, and the executor runs
 tasks in worker processes. `context.keys` is the ledger, the state that Raft replicates, where a *claim* is the right to
@@ -48,7 +48,7 @@ from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
-from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordPlace
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
@@ -67,9 +67,9 @@ _log = logging.getLogger(__name__)
 class DueSource(Protocol):
     """The delayer, as the source of due tasks."""
 
-    def complete(self, place: RecordPlace, offsets: Sequence[int]) -> None: ...
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None: ...
 
-    def give_back(self, place: RecordPlace, offsets: Sequence[int], was_dispatched: bool) -> None: ...
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None: ...
 
 
 class Connection(Protocol):
@@ -108,7 +108,7 @@ class FlowThread:
         # Methods of `TasksInFlight` for other threads.
         self.retried, self.died = tasks.retried, tasks.died
         self.envelope, self.keys_in_flight = tasks.envelope, tasks.keys
-        self.is_running, self.place, self.lose_ledger = tasks.is_task_running, tasks.place, tasks.life.lose_ledger
+        self.is_running, self.origin, self.lose_ledger = tasks.is_task_running, tasks.origin, tasks.life.lose_ledger
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self.tenants_changed = threading.Event()
@@ -144,9 +144,9 @@ class FlowThread:
         """Run these due tasks from a delay tier if there is capacity. Each is later completed or given back."""
         self._inbox.put(records)
 
-    def revoked(self, place: RecordPlace) -> None:
+    def revoked(self, origin: RecordOrigin) -> None:
         """Start no more of the due tasks from this source, and claim those that are running."""
-        self._inbox.put(place)
+        self._inbox.put(origin)
 
     def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares:
         """Call `allot` between two turns of the flow thread."""
@@ -226,8 +226,8 @@ class FlowThread:
                 self._execute(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
             case RawRecords():  # from `offer_due`
                 self._execute(queues.offer_due(item, tasks.capacity() if self._may_start() else None), now)
-            case RecordPlace():  # from `revoked`
-                tasks.revoke(item.origin, now)
+            case RecordOrigin():  # from `revoked`
+                tasks.revoke(item.assignment_id, now)
             case _:
                 self._execute(queues.handle_log_event(item, now, wall_ms, is_connected=self._is_connected), now)
 
@@ -237,15 +237,15 @@ class FlowThread:
             return
         capacity = self._context.executor.capacity()
         for key, run_s in run_times:
-            if (place := self._tasks.place(key)) is not None:
-                self._queues.ran(place.queue, run_s - capacity.mean_s(place.queue.handler, place.queue.kind))
+            if (origin := self._tasks.origin(key)) is not None:
+                self._queues.ran(origin.queue, run_s - capacity.mean_s(origin.queue.handler, origin.queue.kind))
 
     def _report_settled(self, now: float) -> None:
         """Tell the queues which records were completed or given back."""
         settled = self._tasks.settled
         for each in settled:
             report = self._queues.complete if isinstance(each, Complete) else self._queues.give_back
-            self._execute(report(each.place, each.offsets), now)
+            self._execute(report(each.origin, each.offsets), now)
         settled.clear()
 
     def _execute(self, instructions: Sequence[Instruction], now: float) -> None:
@@ -254,10 +254,10 @@ class FlowThread:
             match instruction:
                 case Deliver(records=records) if tasks.life.is_isolating:
                     # A task that may have crashed its node runs alone. These were dispatched before it arrived.
-                    tasks.settled.append(GiveBack(place=records.place, offsets=records.offsets))
+                    tasks.settled.append(GiveBack(origin=records.origin, offsets=records.offsets))
                 case Deliver(records=records, claims=claims):
                     self._queues.counters["delivered"] += len(records.offsets)
-                    self._has_tenants |= bool(records.place.queue.tenant)
+                    self._has_tenants |= bool(records.origin.queue.tenant)
                     tasks.deliver(tasks.sorter.events(records, claims), now)
                 case Send(peer=peer, data=data):
                     self._context.keys.send(peer, data)
@@ -267,22 +267,22 @@ class FlowThread:
                     self._scanner.save(instruction)
                 case Reread():
                     self._scanner.reread(instruction)
-                case TierResult(place=place, offsets=offsets, is_finished=is_finished):
+                case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):
                     if is_finished:
-                        self._delayer.complete(place, offsets)
+                        self._delayer.complete(origin, offsets)
                     else:
-                        self._delayer.give_back(place, offsets, instruction.was_dispatched)
+                        self._delayer.give_back(origin, offsets, instruction.was_dispatched)
                 case Discard(records=records, outcome=outcome):
                     tasks.deliver(tasks.sorter.discard(records, outcome), now)
                 case Copy(keys=keys, values=values, partition=partition):
                     topic = tasks_topic(self._context.settings.prefix)
                     self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
-                case Revoke(origin=origin):
-                    tasks.revoke(origin, now)
-                case Vanished(place=place, tasks=count):
+                case Revoke(assignment_id=assignment_id):
+                    tasks.revoke(assignment_id, now)
+                case Vanished(origin=origin, tasks=count):
                     _log.warning(
                         "queued_tasks_deleted topic=%s partition=%d tasks=%d: Kafka no longer has these unfinished records",
-                        *(place.topic, place.partition, count),
+                        *(origin.topic, origin.partition, count),
                     )
                 case _:
                     assert_never(instruction)

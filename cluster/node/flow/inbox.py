@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from quorate.cluster.values.log.log_events import LogEvent, Scanned
-from quorate.cluster.values.log.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Outcome
 
 ITEMS_MAX = 1000  # per call of `take`
@@ -37,8 +37,8 @@ class PeerMessage(NamedTuple):
     data: bytes
 
 
-# `RawRecords` are due tasks from a delay tier, and a `RecordPlace` revokes those of them that came from there.
-Item = LogEvent | PeerMessage | RawRecords | RecordPlace | list[Outcome] | DoneKeys | Signal
+# `RawRecords` are due tasks from a delay tier, and a `RecordOrigin` revokes those of them that came from there.
+Item = LogEvent | PeerMessage | RawRecords | RecordOrigin | list[Outcome] | DoneKeys | Signal
 
 
 class FlowInbox:

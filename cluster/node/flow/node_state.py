@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container
 from dataclasses import dataclass
 
-from quorate.cluster.engine.dispatch.instructions import Origin
+from quorate.cluster.engine.dispatch.instructions import AssignmentId
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.engine.tables.cancels import CancelsTable
@@ -60,10 +60,13 @@ class LiveNodeState:
         """The operators' pauses, purges and renames."""
         return self._context.limits.rules()
 
-    def keys_from(self, origin: Origin) -> list[int]:
+    def keys_from(self, assignment_id: AssignmentId) -> list[int]:
         """Return the keys in flight that came from one partition assignment or one loan from another node."""
         claimed = self._life.records(self._life.keys())
-        return [*self._fast_path.keys_from(origin), *(one.task.key for one in claimed if one.place.origin == origin)]
+        return [
+            *self._fast_path.keys_from(assignment_id),
+            *(one.task.key for one in claimed if one.origin.assignment_id == assignment_id),
+        ]
 
     def peers(self) -> Collection[str]:
         return self._context.keys.linked()

@@ -51,7 +51,7 @@ class TaskRouter:
             for record in event.records:
                 key = record.task.key
                 if self._unclaimed.fast_path.is_becoming_final(key):  # it has ended, and that is being recorded
-                    self._unclaimed.fast_path.add_duplicate(key, (record.place, record.offset, record.value))
+                    self._unclaimed.fast_path.add_duplicate(key, (record.origin, record.offset, record.value))
                     continue
                 if self._unclaimed.fast_path.is_running(key):
                     self.adopt([key], now)
@@ -74,10 +74,10 @@ class TaskRouter:
 
     def _record(self, key: int, entry: Entry) -> Record:
         """Convert an entry of `FastPath` to the record that `TaskLife` works with."""
-        place, offset, value = entry
+        origin, offset, value = entry
         envelope = decode_envelope(value)
-        task = task_of(key, envelope, place.queue.priority)
-        return Record(task, envelope.after, place, offset, self._terms.terms_if_any(envelope.handler), value)
+        task = task_of(key, envelope, origin.queue.priority)
+        return Record(task, envelope.after, origin, offset, self._terms.terms_if_any(envelope.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
         """Process runs that returned None. Usually only `FastPath` needs to be notified."""
@@ -134,12 +134,12 @@ class TaskRouter:
             ending = Ending.CANCELLED  # a cancelled task is not retried, however it ended
         if ending is Ending.DIED or ending is Ending.LOST:
             self.counters[ending.value] += 1
-        place = self._unclaimed.fast_path.place(outcome.key)
-        if place is None:
+        origin = self._unclaimed.fast_path.origin(outcome.key)
+        if origin is None:
             return False
         # If the node has the handler, only some of its workers lack it.
         if ending in (Ending.FAILED, Ending.DIED) or (
-            ending is Ending.MISSING and place.queue.handler in self._handlers
+            ending is Ending.MISSING and origin.queue.handler in self._handlers
         ):
             return True
         self._unclaimed.handle(

@@ -16,7 +16,7 @@ import random
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from quorate.cluster.engine.dispatch.instructions import Origin
+from quorate.cluster.engine.dispatch.instructions import AssignmentId
 from quorate.cluster.engine.life import events as claims
 from quorate.cluster.engine.life.claimed_task import State
 from quorate.cluster.engine.life.fast_path import FastPath
@@ -35,7 +35,7 @@ from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.flow.task_router import TaskRouter
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
 
 OFFER_TASKS_MAX = 1000
@@ -112,10 +112,10 @@ class TasksInFlight:
             return envelope
         return None if claimed is None else decode_envelope(claimed.value)
 
-    def place(self, key: int) -> RecordPlace | None:
-        """Return the queue and the origin of a task in flight, or None."""
+    def origin(self, key: int) -> RecordOrigin | None:
+        """Return the queue and the partition of a task in flight, or None."""
         claimed = self.life.record(key)
-        return self._fast_path.place(key) if claimed is None else claimed.place
+        return self._fast_path.origin(key) if claimed is None else claimed.origin
 
     def keys(self, count: int) -> list[int]:
         """Return up to `count` keys that run here or are about to, the oldest first."""
@@ -139,11 +139,11 @@ class TasksInFlight:
             else:
                 self._unclaimed.handle(event)
 
-    def revoke(self, origin: Origin, now: float) -> None:
+    def revoke(self, assignment_id: AssignmentId, now: float) -> None:
         """Start no more tasks of a partition assignment or loan that has ended, and claim those that are running."""
-        running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(origin)))
+        running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(assignment_id)))
         self.router.adopt(running, now, is_revoked=True)
-        self._claimed.handle(claims.Revoked(origin=origin), now)
+        self._claimed.handle(claims.Revoked(assignment_id=assignment_id), now)
 
     def stopping(self, now: float) -> None:
         self._claimed.handle(claims.Stopping(), now)
@@ -214,7 +214,7 @@ class TasksInFlight:
             record = self.life.record(task.key)
             if record is None or (task.attempt == 1 and not record.terms.is_always_checked):
                 ready.append(task)
-            elif self.state.is_paused(record.place.queue) or not self.state.can_run(record.place.queue):
+            elif self.state.is_paused(record.origin.queue) or not self.state.can_run(record.origin.queue):
                 returned.append(task)
             elif capacity.room(task.handler, task.kind) > 0:
                 capacity.reserve(task.handler, task.kind, 1)

@@ -79,10 +79,10 @@ class LocalTasks:
         """Describe the matching tasks that are running here. Large arguments are left out."""
         now_ms = time.time_ns() // 1_000_000
         for one in self._executor.longest(RUNNING_MAX):
-            place = self._flow.place(one.key)
-            if place is None or not query.matches(place.queue.handler, place.queue.tenant):
+            origin = self._flow.origin(one.key)
+            if origin is None or not query.matches(origin.queue.handler, origin.queue.tenant):
                 continue
             if (envelope := self._flow.envelope(one.key)) is not None:
-                view = query.view(one.key, envelope, place.queue.priority)
+                view = query.view(one.key, envelope, origin.queue.priority)
                 arguments = view.arguments if len(envelope.arguments) <= ARGUMENTS_BYTES_MAX else None
                 yield replace(view, node=self._name, started_ms=now_ms - int(1000 * one.running_s), arguments=arguments)

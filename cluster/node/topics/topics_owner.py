@@ -161,7 +161,7 @@ class TopicsOwner:
             owner = self._topic.read()
         if owner is None or owner.cluster != cluster:
             return False
-        self.loss, self._heartbeat.offset = owner.loss, owner.place + 1
+        self.loss, self._heartbeat.offset = owner.loss, owner.offset + 1
         return True
 
     def _local_identity(self) -> str:
@@ -241,7 +241,7 @@ class TopicsOwner:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
             if owner is None or (list(owner.nodes), owner.host) == (nodes, host_of(self._keys.members())):
                 self._recorded_nodes = nodes
-                self._heartbeat.offset = 0 if owner is None else owner.place + 1
+                self._heartbeat.offset = 0 if owner is None else owner.offset + 1
             else:
                 self._write(cluster, owner.node, owner.at_ms, owner)
 
@@ -250,9 +250,9 @@ class TopicsOwner:
     ) -> None:
         """Append an owner record. Only reading the topic again shows whether it counts.
 
-        A record names the offset (`place`) of its predecessor, and counts only if no other record did so first.
+        A record names the offset of its predecessor, and counts only if no other record did so first.
         """
-        offset, host = NOBODY if previous is None else previous.place, host_of(self._keys.members())
+        offset, host = NOBODY if previous is None else previous.offset, host_of(self._keys.members())
         record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
         self._producer.send(self._topic.topic, [(b"", record)], lambda _: is_answered.set(), chosen=PARTITION)

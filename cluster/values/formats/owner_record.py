@@ -43,7 +43,7 @@ class Owner(NamedTuple):
     cluster: str  # its identity, which is stored in its ledger
     node: str  # the name of the node that took the topics
     at_ms: int
-    place: int  # the offset of the record
+    offset: int  # of the record in the owner topic
     nodes: tuple[str, ...] = ()  # the addresses of its nodes; empty if version 0.2 wrote the record
     host: str = ""  # the machine that they are on, if they are loopback addresses
     loss: LedgerLoss | None = None
@@ -60,7 +60,7 @@ def encode_owner(
     host: str = "",
     loss: LedgerLoss | None = None,
 ) -> bytes:
-    """Return a record. `after` is the `place` of the previous owner, or `NOBODY`.
+    """Return a record. `after` is the `offset` of the previous owner, or `NOBODY`.
 
     Only the first record of a cluster needs `loss`; its later records inherit it.
     """
@@ -78,7 +78,7 @@ def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
             continue
         match fields:
             case {"cluster": str(cluster), "node": str(node), "at_ms": int(at_ms), "after": int(after)} if after == (
-                NOBODY if owner is None else owner.place
+                NOBODY if owner is None else owner.offset
             ):
                 owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
     return owner

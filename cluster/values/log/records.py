@@ -31,8 +31,8 @@ class Source(enum.Enum):
     LOAN = "loan"  # another node's partition
 
 
-class RecordPlace(NamedTuple):
-    """The queue and the origin of dispatched records.
+class RecordOrigin(NamedTuple):
+    """Where dispatched records came from: their queue and partition.
 
     `assignment` identifies one period of ownership, or one loan. Offsets are only completed within it.
     """
@@ -44,7 +44,7 @@ class RecordPlace(NamedTuple):
     source: Source = Source.INDEX
 
     @property
-    def origin(self) -> tuple[Source, int]:
+    def assignment_id(self) -> tuple[Source, int]:
         """The assignment or loan, regardless of the queue."""
         return self.source, self.assignment
 
@@ -53,7 +53,7 @@ class RawRecords(NamedTuple):
     """Dispatched records of one queue, as columns. Each offset is later either completed or given back, exactly once.
 
     Attributes:
-        place: Their queue and origin.
+        origin: Their queue and partition.
         keys: The Kafka keys.
         values: The encoded tasks.
         offsets: The offsets, ascending.
@@ -62,7 +62,7 @@ class RawRecords(NamedTuple):
         stored_s: When the first record was stored, on this machine's monotonic clock, or 0 if unknown.
     """
 
-    place: RecordPlace
+    origin: RecordOrigin
     keys: Sequence[bytes]
     values: Sequence[bytes]
     offsets: Sequence[int]

@@ -28,7 +28,7 @@ from quorate.cluster.values.formats.envelope import (
 )
 from quorate.cluster.values.formats.log_record import decode_logged
 from quorate.cluster.values.log.ownership import Grant
-from quorate.cluster.values.log.records import RawRecords, RecordPlace, Source
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.cluster.values.log.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
 from quorate.consensus import KeyService
 
@@ -46,13 +46,13 @@ class Inbox:
 
     def __init__(self) -> None:
         self.records: queue.SimpleQueue[RawRecords] = queue.SimpleQueue()
-        self.lost: list[RecordPlace] = []
+        self.lost: list[RecordOrigin] = []
 
     def offer_due(self, records: RawRecords) -> None:
         self.records.put(records)
 
-    def revoked(self, place: RecordPlace) -> None:
-        self.lost.append(place)
+    def revoked(self, origin: RecordOrigin) -> None:
+        self.lost.append(origin)
 
 
 class Clock:
@@ -206,8 +206,8 @@ def test_long_requeued_and_returned_tasks_go_to_the_task_topic(harness: DelayerH
     for key, was_dispatched in ((3, False), (4, True)):
         harness.delay(key, 0.0)
         offered = harness.inbox.records.get(timeout=WITHIN_S)
-        assert (offered.place.source, offered.place.queue.priority) == (Source.TIER, DUE)
-        delayer.give_back(offered.place, offered.offsets, was_dispatched)
+        assert (offered.origin.source, offered.origin.queue.priority) == (Source.TIER, DUE)
+        delayer.give_back(offered.origin, offered.offsets, was_dispatched)
     harness.await_true(lambda: harness.completed() == 4)
     assert harness.queued("cpu-short", DUE) == [3]
     assert harness.queued("cpu-short", DUE, is_claimed=True) == [4]
@@ -234,7 +234,7 @@ def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to
     # Given a running task, and one that is not due yet
     first = harness.start()
     harness.delay(1, 0.0)
-    running = harness.inbox.records.get(timeout=WITHIN_S).place
+    running = harness.inbox.records.get(timeout=WITHIN_S).origin
     harness.delay(2, 14.0)
     harness.await_true(lambda: first.counters["near"] == 1)
     # When

@@ -22,8 +22,8 @@ def test_tasks_of_one_queue_that_start_within_a_few_seconds_share_a_place() -> N
     runs = DueRuns()
     first = runs.begin(QUEUE, [step(1), step(2)], 0.0)
     assert runs.begin(QUEUE, [step(3)], SHARED_S - 1) == first
-    assert runs.begin(QueueId("other"), [step(4)], SHARED_S - 1).origin != first.origin
-    assert runs.begin(QUEUE, [step(5)], SHARED_S).origin != first.origin
+    assert runs.begin(QueueId("other"), [step(4)], SHARED_S - 1).assignment_id != first.assignment_id
+    assert runs.begin(QUEUE, [step(5)], SHARED_S).assignment_id != first.assignment_id
     assert len(runs) == 5
     assert runs.end(first, [2, 9]) == [step(2)]
     assert (runs.end(first, [2]), len(runs)) == ([], 4)

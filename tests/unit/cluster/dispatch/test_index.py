@@ -14,7 +14,7 @@ from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, e
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Progress, Reread, Scanned
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from tests.dispatch.kafka import TOPIC, Partition
 from tests.dispatch.one_node import PARTITION, OneNode, only
 
@@ -67,20 +67,20 @@ class IndexAndTwin(RuleBasedStateMachine):
     @rule(data=st.data(), is_finished=st.booleans())
     def settle(self, data: st.DataObject, is_finished: bool) -> None:
         for offset in data.draw(st.sets(st.sampled_from(sorted(self.taken)), min_size=1)):
-            place = RecordPlace(self.taken.pop(offset), *PARTITION)
+            origin = RecordOrigin(self.taken.pop(offset), *PARTITION)
             if is_finished:
-                self.index.complete(place, [offset])
+                self.index.complete(origin, [offset])
             else:
-                self.index.give_back(place, [offset])
-                self.waiting[offset] = place.queue
+                self.index.give_back(origin, [offset])
+                self.waiting[offset] = origin.queue
 
     @precondition(lambda self: self.waiting or self.taken)
     @rule(data=st.data())
     def remove(self, data: st.DataObject) -> None:
         offset = data.draw(st.sampled_from(sorted(self.waiting | self.taken)))
-        place = RecordPlace((self.waiting if offset in self.waiting else self.taken).pop(offset), *PARTITION)
-        self.index.remove(place, [offset])
-        self.index.give_back(place, [offset])  # the late end of its run
+        origin = RecordOrigin((self.waiting if offset in self.waiting else self.taken).pop(offset), *PARTITION)
+        self.index.remove(origin, [offset])
+        self.index.give_back(origin, [offset])  # the late end of its run
 
     @rule()
     def reopen_from_a_checkpoint(self) -> None:
@@ -172,11 +172,11 @@ def test_a_checkpoint_is_written_only_behind_an_old_task_and_only_after_a_change
     node = OneNode()
     node.submit(A, 3)
     [delivered] = only(Deliver, node.dispatch(2))
-    node.queues.complete(delivered.records.place, [1])
+    node.queues.complete(delivered.records.origin, [1])
     assert not only(Progress, node.run(1.5 * CHECKPOINT_EVERY_S))
     [progress] = only(Progress, node.run(5 * CHECKPOINT_EVERY_S))
     assert progress.checkpoint is not None
     assert (progress.offset, progress.checkpoint.position) == (0, 3)
     assert [list(queue.offsets) for queue in progress.checkpoint.queues] == [[0, 2]]
-    node.queues.complete(delivered.records.place, [0])
+    node.queues.complete(delivered.records.origin, [0])
     assert only(Progress, node.run(0.3))[0].offset == 2

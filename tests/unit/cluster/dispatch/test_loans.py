@@ -127,7 +127,7 @@ def test_returned_tasks_are_reported_again_while_the_rest_of_the_loan_runs() -> 
     [delivered] = only(
         Deliver, node.receive(Loan(1, 0, TOPIC, 0, [7, 8], [encode_key(8), encode_key(9)], [b"a", b"b"]))
     )
-    node.queues.give_back(delivered.records.place, [8])
+    node.queues.give_back(delivered.records.origin, [8])
     node.run(0.1)
     assert Settle(1, [], [8]) in sent(node.run(1))
 
@@ -175,7 +175,7 @@ def test_no_sequence_of_messages_loses_a_task_or_leaks_a_count(messages: list[by
             reported.update(message.finished)
         instructions = node.dispatch(2) + node.queues.receive("peer", data, *node.time, may_lend=True)
         for each in only(Deliver, node.answer_rereads(instructions) + node.run(0.1)):
-            node.queues.give_back(each.records.place, each.records.offsets)
+            node.queues.give_back(each.records.origin, each.records.offsets)
     node.run(2 * SILENCE_S, 0.5)
     [count] = node.queues.summary.counts or [None]
     assert (count.waiting if count else 0) >= len(set(range(5)) - reported)

@@ -27,7 +27,7 @@ def finish_megabytes(node: OneNode, count: int) -> None:
     node.submit(B, 2 * count, size=1 << 19)
     while node.queues.waiting()[B[:2]]:
         for each in only(Deliver, node.dispatch(100)):
-            node.queues.complete(each.records.place, each.records.offsets)
+            node.queues.complete(each.records.origin, each.records.offsets)
         node.run(0.1)
 
 
@@ -117,7 +117,7 @@ def test_the_copy_of_a_running_task_is_held_until_the_run_ends() -> None:
     node.queues.copied(copy, [0])
     assert not node.dispatch(1)
     node.state.in_flight.clear()
-    node.queues.give_back(running.records.place, [0])
+    node.queues.give_back(running.records.origin, [0])
     node.run(0.1)
     offsets = [each.records.offsets for _ in range(2) for each in only(Deliver, node.run(0.1) + node.dispatch(5))]
     assert offsets == [[41]]

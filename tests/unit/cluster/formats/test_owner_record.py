@@ -23,7 +23,7 @@ def test_who_takes_them_over_names_the_one_before() -> None:
     records = [(0, taken("a", NOBODY)), (1, b"no map"), (3, taken("b", 0)), (4, taken("c", 0)), (5, taken("c", 3))]
     owner = owner_of(records)
     assert owner is not None
-    assert (owner.cluster, owner.place) == ("c", 5)
+    assert (owner.cluster, owner.offset) == ("c", 5)
 
 
 def written_by_0_2(cluster: str, at_ms: int, after: int) -> bytes:
@@ -68,7 +68,7 @@ def test_only_the_same_deployment_takes_over_without_a_token(
 
 
 def test_a_token_does_not_work_again_after_the_owner_has_taken_its_topics_back() -> None:
-    why = why_no_takeover("shop", PRODUCTION._replace(place=2), ["x:1"], "", token_of(PRODUCTION))
+    why = why_no_takeover("shop", PRODUCTION._replace(offset=2), ["x:1"], "", token_of(PRODUCTION))
     assert "does not name the current owner" in why
     assert "nodes a:1, b:1, c:1" in why
 

@@ -29,12 +29,12 @@ from quorate.cluster.engine.life.fast_path_events import (
 )
 from quorate.cluster.values.formats.envelope import Columns, Envelope, encode_envelope
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RecordPlace
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.executor import Level, Task
 
 pytestmark = pytest.mark.unit
 
-PLACE = RecordPlace(QueueId("h", "k", priority="high"), "t.tasks", 0, 1)
+ORIGIN = RecordOrigin(QueueId("h", "k", priority="high"), "t.tasks", 0, 1)
 VALUE = encode_envelope(Envelope(handler="h", kind="k", arguments=b"a", submitted_ms=5))
 NO_WAYS: Mapping[int, Disposal] = {}
 
@@ -44,12 +44,12 @@ def delivered(
     first_offset: int = 0,
     *,
     disposals: Mapping[int, Disposal] = NO_WAYS,
-    place: RecordPlace = PLACE,
+    origin: RecordOrigin = ORIGIN,
     value: bytes = VALUE,
 ) -> Delivered:
     count = len(keys)
     return Delivered(
-        place=place,
+        origin=origin,
         keys=keys,
         offsets=range(first_offset, first_offset + count),
         values=[value] * count,
@@ -62,8 +62,8 @@ def task(key: int, attempt: int = 1) -> Task:
     return Task(key, key, attempt, "h", b"a", "k", Level.HIGH)
 
 
-def complete(*offsets: int, place: RecordPlace = PLACE) -> Complete:
-    return Complete(place=place, offsets=list(offsets))
+def complete(*offsets: int, origin: RecordOrigin = ORIGIN) -> Complete:
+    return Complete(origin=origin, offsets=list(offsets))
 
 
 def test_offsets_complete_only_after_the_marks() -> None:
@@ -104,12 +104,12 @@ def test_results_are_stored_before_the_marks_and_each_mark_waits_for_its_own() -
 
 
 def test_records_of_several_partitions_complete_each_at_its_own() -> None:
-    flow, other = FastPath(), PLACE._replace(partition=1)
+    flow, other = FastPath(), ORIGIN._replace(partition=1)
     flow.handle(delivered([1, 2], 10))
-    flow.handle(delivered([3], 50, place=other))
+    flow.handle(delivered([3], 50, origin=other))
     flow.handle(Done(keys=[1, 3, 2]))
     done = flow.handle(Marked(keys=[1, 3, 2]))
-    assert done == [complete(10), complete(50, place=other), complete(11)]
+    assert done == [complete(10), complete(50, origin=other), complete(11)]
 
 
 @pytest.mark.parametrize("second", [[7], [7, 7]])
@@ -129,7 +129,7 @@ def test_two_records_of_one_key_in_one_batch_run_once() -> None:
 
 def test_what_can_never_run_is_stored_dead_before_it_is_marked() -> None:
     flow = FastPath()
-    dead = StoreDead(key=7, raw_key=b"", value=VALUE, reason="no check", queue=PLACE.queue)
+    dead = StoreDead(key=7, raw_key=b"", value=VALUE, reason="no check", queue=ORIGIN.queue)
     assert flow.handle(delivered([7], disposals={7: DeadLetter(reason="no check")})) == [dead]
     assert flow.handle(Stored(keys=[7])) == [Mark(keys=[7], outcome="dead")]
     assert flow.handle(Marked(keys=[7])) == [complete(0)]
@@ -140,7 +140,7 @@ def test_what_is_given_up_goes_with_all_its_records_and_is_not_known_here_any_mo
     flow = FastPath()
     flow.handle(delivered([7, 8], 0))
     flow.handle(delivered([7], 5))
-    assert flow.remove_running(7) == [(PLACE, 0, VALUE), (PLACE, 5, VALUE)]
+    assert flow.remove_running(7) == [(ORIGIN, 0, VALUE), (ORIGIN, 5, VALUE)]
     assert flow.remove_running(7) == []
     assert (len(flow), flow.held_bytes) == (1, len(VALUE))
     assert flow.handle(Done(keys=[7])) == []
@@ -150,9 +150,9 @@ def test_what_is_given_up_goes_with_all_its_records_and_is_not_known_here_any_mo
 def test_the_keys_of_an_origin_include_those_that_wait_for_their_mark() -> None:
     flow = FastPath()
     flow.handle(delivered([1, 2, 3]))
-    flow.handle(delivered([4], place=PLACE._replace(assignment=2)))
+    flow.handle(delivered([4], origin=ORIGIN._replace(assignment=2)))
     flow.handle(Done(keys=[2]))
-    assert flow.keys_from(PLACE.origin) == [1, 3, 2]
+    assert flow.keys_from(ORIGIN.assignment_id) == [1, 3, 2]
 
 
 def test_a_key_becomes_final_while_its_mark_is_on_the_way() -> None:
@@ -161,7 +161,7 @@ def test_a_key_becomes_final_while_its_mark_is_on_the_way() -> None:
     flow.handle(Done(keys=[2]))
     flow.handle(Done(keys=[3], results=[b"r"]))
     assert [flow.is_becoming_final(key) for key in (1, 2, 3, 4, 5)] == [False, True, True, True, False]
-    flow.add_duplicate(2, (PLACE, 9, VALUE))
+    flow.add_duplicate(2, (ORIGIN, 9, VALUE))
     assert flow.handle(Marked(keys=[2])) == [complete(1), complete(9)]
 
 
@@ -170,7 +170,7 @@ def test_a_task_that_was_returned_or_lost_is_given_back_once_with_its_further_re
     flow = FastPath()
     flow.handle(delivered([7, 7]))
     assert flow.handle(RunAborted(key=7, ending=ending)) == [
-        GiveBack(place=PLACE, offsets=[offset]) for offset in (0, 1)
+        GiveBack(origin=ORIGIN, offsets=[offset]) for offset in (0, 1)
     ]
     assert (len(flow), flow.held_bytes) == (0, 0)
     assert flow.handle(RunAborted(key=7, ending=ending)) == []
@@ -188,7 +188,7 @@ def test_a_second_answer_for_an_ended_run_changes_nothing() -> None:
 
 def test_a_record_that_is_no_task_goes_to_dead_and_its_offset_completes_with_it() -> None:
     flow = FastPath()
-    event = Undecodable(raw_key=b"k", value=b"?", reason="no task", place=PLACE, offset=4)
+    event = Undecodable(raw_key=b"k", value=b"?", reason="no task", origin=ORIGIN, offset=4)
     assert flow.handle(event) == [StoreDead(key=None, raw_key=b"k", value=b"?", reason="no task", complete=complete(4))]
 
 

@@ -15,20 +15,20 @@ from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RawRecords, RecordPlace
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.consensus import Claim, ClaimState
 from quorate.executor import CheckTerms, Guarantee, Handler
 
 pytestmark = pytest.mark.unit
 
-PLACE = RecordPlace(QueueId("h", "k", priority="low", lane="cpu-short"), "t.tasks", 0, 1)
+ORIGIN = RecordOrigin(QueueId("h", "k", priority="low", lane="cpu-short"), "t.tasks", 0, 1)
 
 
 class World:
     """A sorter, and the state that it reads. Tests change that state."""
 
     def __init__(self) -> None:
-        self.place, self.rules = PLACE, NO_RULES
+        self.origin, self.rules = ORIGIN, NO_RULES
         self.unwanted: set[int] = set()
         self.claimed: set[int] = set()
         self.claims: dict[int, Claim] = {}
@@ -39,7 +39,7 @@ class World:
         self, *records: tuple[int, bytes], must_claim: bool = False, suspect_below: int = 0
     ) -> list[Event | RecordsArrived]:
         keys, values = [encode_key(key) for key, _ in records], [value for _, value in records]
-        raw = RawRecords(self.place, keys, values, range(len(records)), must_claim, suspect_below)
+        raw = RawRecords(self.origin, keys, values, range(len(records)), must_claim, suspect_below)
         return self.sorter.events(raw, self.claims)
 
     def sort(
@@ -89,7 +89,7 @@ def test_a_record_that_is_no_task_is_told_apart_and_its_neighbours_are_delivered
     world: World, key: bytes, value: bytes, reason: str
 ) -> None:
     keys = [encode_key(7), key, encode_key(9)]
-    odd, good = world.sorter.events(RawRecords(PLACE, keys, [task("h"), value, task("g")], [10, 11, 12]), {})
+    odd, good = world.sorter.events(RawRecords(ORIGIN, keys, [task("h"), value, task("g")], [10, 11, 12]), {})
     assert isinstance(odd, Undecodable)
     assert isinstance(good, Delivered)
     assert reason in odd.reason
@@ -124,7 +124,7 @@ def test_tasks_of_a_handler_that_promises_more_are_claimed_and_their_neighbours_
     short, claimed = world.sort((7, task("h")), (8, task("once")), (9, task("h")))
     assert short == [7, 9]
     (record,) = claimed
-    assert (record.task.key, record.offset, record.after, record.place) == (8, 1, 0, PLACE)
+    assert (record.task.key, record.offset, record.after, record.origin) == (8, 1, 0, ORIGIN)
     assert record.terms.guarantee is Guarantee.EXACTLY_ONCE
     assert record.value == task("once")
 
@@ -142,7 +142,7 @@ def test_a_batch_that_must_be_claimed_is_claimed_without_counting_a_death(world:
 
 def test_discarded_tasks_are_marked_with_the_outcome_whatever_their_guarantee(world: World) -> None:
     declare(world, "h", Guarantee.AT_MOST_ONCE)
-    [event] = world.sorter.discard(RawRecords(PLACE, [encode_key(7)], [task("h")], [0]), "expired")
+    [event] = world.sorter.discard(RawRecords(ORIGIN, [encode_key(7)], [task("h")], [0]), "expired")
     assert isinstance(event, Delivered)
     assert event.disposals == {7: Drop(outcome="expired")}
 
@@ -188,7 +188,7 @@ def test_a_first_run_that_a_former_owner_may_have_started_counts_as_one_node_dea
 
 def test_the_death_of_an_owner_is_not_counted_twice_for_a_task_under_a_tenant_limit(world: World) -> None:
     """Such a task was claimed by the previous owner too, so the ledger already shows that death."""
-    world.place = PLACE._replace(queue=PLACE.queue._replace(tenant="acme"))
+    world.origin = ORIGIN._replace(queue=ORIGIN.queue._replace(tenant="acme"))
     assert world.sort((1, task("h")), suspect_below=1)[1][0].deaths == 1
     world.rules = OperatorRules(tenants={"h": 2})
     assert world.sort((1, task("h")), must_claim=True, suspect_below=1)[1][0].deaths == 0
