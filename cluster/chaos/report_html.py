@@ -13,7 +13,7 @@ from html import escape
 
 from quorate.cluster.chaos.checking.history import InjectedFault
 from quorate.cluster.chaos.checking.invariants import title_of
-from quorate.cluster.chaos.checking.measurements import first_runs, recovery_times
+from quorate.cluster.chaos.checking.measurements import prompt_first_effect_times, recovery_times
 from quorate.cluster.chaos.result import RunResult
 
 BROKER = "broker"
@@ -157,10 +157,10 @@ class _Chart:
 
     def _dots(self) -> Iterable[str]:
         """Draw a dot per task, keeping the slowest if there are too many, and a ring around each violation."""
-        runs = first_runs(self._history)  # the time of each task's first effect, by key
+        runs = prompt_first_effect_times(self._history)  # the time of each task's first effect, by key
         # Duplicate submits share a key. In reverse order, the earliest of them sets the due time.
         due = {
-            submit.key: max(submit.accepted_s, submit.asked_s + submit.delay_s)
+            submit.key: max(submit.accepted_s, submit.requested_s + submit.delay_s)
             for submit in reversed(self._history.accepted)
         }
         all_waits = ((runs[key] - due_s, due_s) for key, due_s in due.items() if key in runs)

@@ -15,7 +15,7 @@ from typing import Any
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.history import History
 from quorate.cluster.chaos.checking.invariants import check_invariants, title_of
-from quorate.cluster.chaos.checking.measurements import lost_with_brokers, recovery_times, released_backlog
+from quorate.cluster.chaos.checking.measurements import count_lost_in_failovers, count_released_backlog, recovery_times
 from quorate.cluster.chaos.run import RunConfig
 
 VIOLATIONS_SHOWN = 5
@@ -53,11 +53,11 @@ class RunResult:
             "acks": self.run_config.settings.acks,
             "faults": dict(Counter(fault.kind for fault in self.history.faults)),
             "maintenance": dict(Counter(fault.maintenance for fault in self.history.faults if fault.maintenance)),
-            "submits": dict(Counter(submit.work.value for submit in self.history.accepted)),
+            "submits": dict(Counter(submit.task_type.value for submit in self.history.accepted)),
             "tasks": dict(Counter(state.value for state in self.history.states.values())),
-            "lost_with_brokers": lost_with_brokers(self.history),
+            "lost_with_brokers": count_lost_in_failovers(self.history),
             "offset_samples": len(self.history.offset_samples),
-            "released_backlog": released_backlog(self.history),
+            "released_backlog": count_released_backlog(self.history),
             "recovery_p50_s": round(statistics.median(recovery_s), 3) if recovery_s else None,
             "recovery_longest_s": round(max(recovery_s), 3) if recovery_s else None,
             "broken": {

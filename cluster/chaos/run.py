@@ -1,16 +1,17 @@
-"""Performs one chaos run: starts a cluster, applies load, injects the planned faults and collects the history.
+"""Performs one chaos run: a test that injects faults into a temporary cluster under load.
 
-The cluster has its own directory and brokers, uses only loopback, and is always stopped. Effects are read after all its
-processes have exited, so that late effects are included.
+`run_chaos` goes through these steps:
 
-Terms:
+1. Start Kafka brokers and nodes in a directory of their own, on loopback. A `Sandbox` gives the faults access to them.
+2. Submit tasks at a steady rate. Each task leaves evidence that it ran, called its *effect*: a line in `effects.log`,
+   or a transfer between accounts in a test database, the *bank*.
+3. Inject the planned faults, one at a time. During some of them, an operator action such as a rolling restart runs
+   too, which is called *maintenance*.
+4. Wait for the cluster to recover and finish its tasks, and stop it.
+5. Read the effects. All processes have exited by then, so late effects are included.
 
-- An *effect* is a task's visible result: a line in `effects.log`, or a transfer between accounts in the *bank*.
-- The *history* is everything that the run observed. The caller checks the invariants against it.
-- The *sandbox* is the handle through which faults act on the nodes, the brokers and the network.
-- *Maintenance* is an operator action during a fault, such as a rolling restart.
-- A fault has *trouble* if something went wrong while it was injected or ended, such as a node not coming back.
-- A *key* is a task's ID. The *ledger* is the state that Raft replicates.
+The result is a `History` of everything that was observed, in which tasks are identified by their integer *key*. The
+caller checks the history for broken guarantees.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from quorate.cluster.chaos.brokers import Brokers
 from quorate.cluster.chaos.checking.history import History, InjectedFault, TaskType
 from quorate.cluster.chaos.checking.leaks import excessive_resource_use, leftover_processes
 from quorate.cluster.chaos.checking.offset_watch import OffsetWatch
-from quorate.cluster.chaos.checking.queries import is_settled, may_be_lost
+from quorate.cluster.chaos.checking.queries import is_settled, keys_at_risk
 from quorate.cluster.chaos.checking.witness import Witness
 from quorate.cluster.chaos.injection.faults import FailOver, Fault, SetClock, TargetUnavailable
 from quorate.cluster.chaos.injection.kinds import KINDS, MULTI_BROKER_KINDS
@@ -143,7 +144,7 @@ def run_chaos(run_config: RunConfig, folder: Path, progress: Progress) -> Histor
         transfers=transfers,
         balances=balances,
         opening_cents=OPENING_CENTS,
-        witnessed=None if witness is None else witness.effects(),
+        user_effect_counts=None if witness is None else witness.effects(),
         user_guarantee=run_config.guarantee,
     )
 
@@ -157,7 +158,7 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
             f"starting {'a broker' if run_config.brokers == 1 else f'{run_config.brokers} brokers'} and {run_config.nodes} nodes"
         )
         sandbox = _start_cluster(run_config, folder / "cluster", effects, cleanup)
-        draw = partial(draw_task, run_config.seed, effects=effects, user_handler=run_config.task)
+        make_task = partial(draw_task, run_config.seed, effects=effects, user_handler=run_config.task)
         with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
             add_limits_and_schedule(client, effects)
         sandbox.orders.start()
@@ -167,7 +168,7 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         if run_config.brokers == 1 or run_config.settings.acks == "all":
             offsets.start()
             cleanup.callback(offsets.stop)
-        submitter = Submitter(sandbox.addresses, draw, folder / "submits.jsonl")
+        submitter = Submitter(sandbox.addresses, make_task, folder / "submits.jsonl")
         started_s = time.time()
         # These tasks wait behind a rate limit until the faults are over. The regular submits use positive numbers.
         submitter.submit_backlog({-number: backlog_task(-number, effects) for number in range(1, BACKLOG_TASKS + 1)})
@@ -232,8 +233,8 @@ def _inject_faults(
 ) -> list[InjectedFault]:
     """Inject the planned faults. A fault that ends late delays the next ones, so they never overlap.
 
-    Injection stops after a fault that reports trouble: the next one assumes a healthy cluster, and could wipe the only
-    copy of the ledger.
+    A fault's `trouble` says what went wrong while it was injected or ended, such as a node not coming back. Injection
+    then stops, because the next fault assumes a healthy cluster, and could wipe the only copy of the Raft state.
     """
     kinds = {kind.name: kind for kind in run_config.kinds()}
     began, faults = time.monotonic(), []
@@ -335,7 +336,7 @@ def _await_recovery(
     progress("fault injection is complete; waiting for all tasks to finish")
     deadline = time.monotonic() + RECOVERY_TIMEOUT_S
     unready_nodes = sandbox.await_ready(time.monotonic() + READY_TIMEOUT_S)
-    released_s = time.time()
+    backlog_released_s = time.time()
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         release_backlog(client, deadline)
     time.sleep(min(FINAL_LOAD_S, max(0.0, deadline - time.monotonic())))
@@ -343,12 +344,14 @@ def _await_recovery(
     if submitter.is_user_task_refused:
         raise Refused(submitter.refused)
     # With `acks=1`, a broker failover may lose acknowledged tasks. Do not wait for those.
-    lost = may_be_lost(submitter.accepted, faults)
-    task_types = {submit.key: submit.work for submit in submitter.accepted if submit.key not in lost}
+    at_risk = keys_at_risk(submitter.accepted, faults)
+    task_types = {submit.key: submit.task_type for submit in submitter.accepted if submit.key not in at_risk}
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         states = _await_settled(client, task_types, deadline)
         unsettled = [
-            key for key, work in task_types.items() if not is_settled(work, states.get(key, TaskState.UNKNOWN))
+            key
+            for key, task_type in task_types.items()
+            if not is_settled(task_type, states.get(key, TaskState.UNKNOWN))
         ]
         explained = _explain(client, unsettled[:EXPLAINED_MAX])
         fired = end_schedule(client, effects, max(deadline, time.monotonic() + CLIENT_TIMEOUT_S))
@@ -358,7 +361,7 @@ def _await_recovery(
         effects=(),
         states=states,
         explained=explained,
-        missing_nodes=unready_nodes,
+        unready_nodes=unready_nodes,
         accepts_submits=accepts_submits,
         refused=submitter.refused,
         faults=faults,
@@ -369,7 +372,7 @@ def _await_recovery(
         rolled_back=sandbox.orders.rolled_back,
         in_outbox=sandbox.orders.in_outbox(),
         limit=LIMIT,
-        released_s=released_s,
+        backlog_released_s=backlog_released_s,
         leaks=excessive_resource_use(sandbox.processes()),
     )
 

@@ -1,12 +1,13 @@
-"""The checkers of a chaos run: one function per invariant, which finds its violations in a history.
+"""The checkers of a chaos run: one function per invariant, which finds its violations. `invariants.py` lists them.
 
-A chaos run injects faults into a cluster under load, and its `History` records the submits, the faults and the
-*effects*: the lines in a file and rows in a database that tasks wrote. A task is identified by its integer *key*, and
-`work` is its type in the workload. `durable_submits` omits the tasks that a broker failover was allowed to lose.
+A chaos run injects faults into a cluster while it submits tasks. Each task leaves evidence that it ran, called its
+*effect*: a line in a file, or a transfer between two test accounts. The run's `History` records the submits, the faults
+and the effects. A task is identified by its integer `key`.
 
-The checkers rely on effects. The cluster's own reports are used only where there is no such evidence, such as for
-whether a task has finished, or for a user's own task function (handler) whose effects `--witness` does not locate.
-`invariants.py` lists the checkers.
+The checkers trust effects more than the cluster. They use the task states that the cluster reports only where effects
+cannot answer the question, such as whether a task has finished.
+
+With `--acks 1`, a Kafka broker failover is allowed to lose tasks. `durable_submits` leaves those tasks out.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ from quorate.cluster.chaos.checking.queries import (
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
-# A session is a node's lease in the ledger, the state that Raft replicates. It lasts 11 s and was renewed up to
-# 2.5 s before a fault, so it is lost at the earliest this long after the fault began.
+# Each node holds a lease, called its session, in the ledger (the state that Raft replicates). A session lasts 11 s and
+# was last renewed up to 2.5 s before a fault, so a fault must last at least this long to end a session.
 SESSION_LOSS_S = 8.0
 CATCH_UP_S = 5.0  # time for a returning node to catch up with the ledger
 CLOCK_TOLERANCE_S = 0.002  # nodes store times in whole milliseconds
@@ -51,29 +52,29 @@ def find_lost(history: History) -> list[Violation]:
     violations: list[Violation] = []
     for submit in durable_submits(history):
         state = history.states.get(submit.key, TaskState.UNKNOWN)
-        if submit.work is TaskType.USER_HANDLER:
+        if submit.task_type is TaskType.USER_HANDLER:
             is_lost = state is TaskState.UNKNOWN
-        elif submit.work is TaskType.CANCELLED:
+        elif submit.task_type is TaskType.CANCELLED:
             is_lost = (
                 submit.key not in with_effects
                 and submit.key not in history.cancelled
                 and state in (TaskState.DONE, TaskState.UNKNOWN)
             )
-        elif submit.work is TaskType.AT_MOST_ONCE:
+        elif submit.task_type is TaskType.AT_MOST_ONCE:
             is_lost = submit.key not in with_effects and state in (TaskState.DONE, TaskState.UNKNOWN)
         else:
             is_lost = submit.key not in with_effects
         if is_lost:
-            message = f"task {submit.key} ({submit.work.value}) was accepted but never took effect; its state is {state.value}"
+            message = f"task {submit.key} ({submit.task_type.value}) was accepted but never took effect; its state is {state.value}"
             violations.append(Violation(message=message, keys=(submit.key,)))
     return violations
 
 
 def find_premature_commits(history: History) -> list[Violation]:
-    """Find tasks that a committed offset or checkpoint passed before their effect, which a crash would have lost.
+    """Find tasks whose Kafka offset was committed before they had run, so that a crash would have lost them.
 
-    A checkpoint is a stored list of a partition's unfinished tasks. Each offset sample has the `open_keys` that Kafka
-    would still have delivered again at that time.
+    The run repeatedly samples which tasks the nodes would read from Kafka again after a crash. Their keys are the
+    sample's `open_keys`.
     """
     samples, first_run = history.offset_samples, first_effect_times([*history.effects, *history.transfers])
     violations: list[Violation] = []
@@ -81,10 +82,12 @@ def find_premature_commits(history: History) -> list[Violation]:
         # Every sample that was taken entirely between the submit and the first effect must contain the key.
         first = bisect_right(samples, submit.accepted_s, key=lambda sample: sample.began_s)
         stop = bisect_right(samples, first_run.get(submit.key, math.inf), key=lambda sample: sample.ended_s)
-        passed = next((sample for sample in samples[first:stop] if submit.key not in sample.open_keys), None)
-        if passed is not None and submit.work not in MAY_HAVE_NO_EFFECT:
+        sample_without_key = next(
+            (sample for sample in samples[first:stop] if submit.key not in sample.open_keys), None
+        )
+        if sample_without_key is not None and submit.task_type not in MAY_HAVE_NO_EFFECT:
             message = (
-                f"task {submit.key} ({submit.work.value}) had not run at time {passed.ended_s:.3f}, "
+                f"task {submit.key} ({submit.task_type.value}) had not run at time {sample_without_key.ended_s:.3f}, "
                 "but committed offsets had passed it"
             )
             violations.append(Violation(message=message, keys=(submit.key,)))
@@ -121,7 +124,7 @@ def find_wrong_balances(history: History) -> list[Violation]:
 
 
 def find_repeated_at_most_once(history: History) -> list[Violation]:
-    runs = Counter(effect.key for effect in history.effects if effect.work is TaskType.AT_MOST_ONCE)
+    runs = Counter(effect.key for effect in history.effects if effect.task_type is TaskType.AT_MOST_ONCE)
     return [
         Violation(message=f"at-most-once task {key} was started {count} times", keys=(key,))
         for key, count in runs.items()
@@ -132,21 +135,25 @@ def find_repeated_at_most_once(history: History) -> list[Violation]:
 def find_duplicate_slow_effects(history: History) -> list[Violation]:
     """Find slow exactly-once tasks with two effects.
 
-    Their check for an earlier effect only looks, and cannot block an older attempt that is still running. The cluster
-    itself must therefore keep attempts from overlapping.
+    Before the cluster repeats such a task, it looks for the task's line in the file. That cannot stop an older attempt
+    that is still running from writing its line later, so the cluster itself must keep attempts from overlapping.
     """
     return _duplicate_effects(history, TaskType.SLOW)
 
 
 def find_duplicate_moved_effects(history: History) -> list[Violation]:
-    """Find exactly-once tasks that took effect twice after being reread, rewritten or passed to another node."""
+    """Find two effects of the exactly-once tasks that the cluster moves before they run.
+
+    Backlogged tasks wait so long that they are copied to the end of their Kafka partition. Special tasks are passed to
+    the only node that has their handler.
+    """
     return _duplicate_effects(history, TaskType.BACKLOGGED) + _duplicate_effects(history, TaskType.SPECIAL)
 
 
-def _duplicate_effects(history: History, work: TaskType) -> list[Violation]:
-    runs = Counter(effect.key for effect in history.effects if effect.work is work)
+def _duplicate_effects(history: History, task_type: TaskType) -> list[Violation]:
+    runs = Counter(effect.key for effect in history.effects if effect.task_type is task_type)
     return [
-        Violation(message=f"{work.value} exactly-once task {key} took effect {count} times", keys=(key,))
+        Violation(message=f"{task_type.value} exactly-once task {key} took effect {count} times", keys=(key,))
         for key, count in runs.items()
         if count > 1
     ]
@@ -174,10 +181,9 @@ def find_early_runs(history: History) -> list[Violation]:
     violations: list[Violation] = []
     for effect in history.effects:
         if (task := delayed.get(effect.key)) is not None:
-            # `asked_s` is the time just before the submit call.
-            early_s = task.asked_s + task.delay_s - effect.at_s
+            early_s = task.requested_s + task.delay_s - effect.at_s
             overlapping = (
-                fault for fault in clock_faults if fault.ended_s >= task.asked_s and fault.began_s <= effect.at_s
+                fault for fault in clock_faults if fault.ended_s >= task.requested_s and fault.began_s <= effect.at_s
             )
             if early_s > CLOCK_TOLERANCE_S + 2 * max((fault.clock_off_s for fault in overlapping), default=0.0):
                 message = f"delayed task {effect.key} ran {early_s:.3f} s too early"
@@ -202,7 +208,7 @@ def find_cancelled_runs(history: History) -> list[Violation]:
 
 def find_over_limit(history: History) -> list[Violation]:
     """Find violations of the concurrency limit. Interrupted runs left no effect and are not counted."""
-    runs = [effect for effect in history.effects if effect.work is TaskType.LIMITED]
+    runs = [effect for effect in history.effects if effect.task_type is TaskType.LIMITED]
     # Sweep over the starts (+1) and ends (-1) of the runs. At equal times, an end sorts first.
     events = sorted([(run.began_s, 1, run.key) for run in runs] + [(run.at_s, -1, run.key) for run in runs])
     running = 0
@@ -246,7 +252,7 @@ def find_wrong_firings(history: History) -> list[Violation]:
             )
         ]
     # The `number` of a scheduled task's effect is its fire time in ms.
-    runs = Counter(effect.number for effect in history.effects if effect.work is TaskType.SCHEDULED)
+    runs = Counter(effect.number for effect in history.effects if effect.task_type is TaskType.SCHEDULED)
     expected_ms = range(min(runs), max(runs) + 1, 1000) if runs else range(0)
     violations = [
         Violation(message=f"the schedule ran {runs[at_ms]} times for the firing at {at_ms / 1000:.3f}")
@@ -278,11 +284,14 @@ def find_leaks(history: History) -> list[Violation]:
 
 
 def find_wrong_user_effects(history: History) -> list[Violation]:
-    """Check the effects of the user's handler against its guarantee. A failed task may or may not have an effect."""
+    """Check the effects of the user's own task function (handler) against its delivery guarantee.
+
+    `--witness` says where that handler leaves its effects. A failed task may or may not have one.
+    """
     violations: list[Violation] = []
     for submit in history.accepted:
-        count = (history.witnessed or {}).get(submit.number, 0)
-        if submit.work is not TaskType.USER_HANDLER:
+        count = (history.user_effect_counts or {}).get(submit.number, 0)
+        if submit.task_type is not TaskType.USER_HANDLER:
             continue
         if not count and history.states.get(submit.key) is TaskState.DONE:
             message = f"your task {submit.key} (submit {submit.number}) is done, but --witness shows no effect for it"
@@ -299,7 +308,7 @@ def find_recovery_failures(history: History) -> list[Violation]:
     """Find failures to recover in time after the last fault: unready nodes, unexpected exits and unfinished tasks."""
     late = f"{history.recovery_timeout_s:g} s after the last fault"
     violations = [
-        Violation(message=f"{name} was not ready in time after the last fault") for name in history.missing_nodes
+        Violation(message=f"{name} was not ready in time after the last fault") for name in history.unready_nodes
     ]
     if history.refused:
         violations.append(Violation(message=history.refused))
@@ -312,8 +321,8 @@ def find_recovery_failures(history: History) -> list[Violation]:
     ]
     for submit in durable_submits(history):
         state = history.states.get(submit.key, TaskState.UNKNOWN)
-        if not is_settled(submit.work, state):
+        if not is_settled(submit.task_type, state):
             why = history.explained.get(submit.key, "")
-            message = f"task {submit.key} ({submit.work.value}) was still {state.value} {late}{why and ': '}{why}"
+            message = f"task {submit.key} ({submit.task_type.value}) was still {state.value} {late}{why and ': '}{why}"
             violations.append(Violation(message=message, keys=(submit.key,)))
     return violations

@@ -1,7 +1,7 @@
 """The input of the checkers: the accepted submits, their actual effects and the final task states.
 
 A chaos run injects faults into a cluster under load, and checkers then search its `History` for broken guarantees. An
-*effect* is what a task wrote outside the cluster. In all records, `key` is the task's integer ID and `work` its type.
+*effect* is what a task wrote outside the cluster. In all records, `key` is the task's integer ID.
 Times are wall-clock seconds, which all processes on the machine share.
 """
 
@@ -40,12 +40,16 @@ class TaskType(enum.Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AcceptedSubmit:
-    """An acknowledged submit. `number` is its sequence number, and `asked_s` the time just before its first attempt."""
+    """An acknowledged submit.
+
+    `number` is its sequence number, and `requested_s` the time just before its first attempt. `unique` is its
+    idempotency key, if any.
+    """
 
     number: int
-    work: TaskType
+    task_type: TaskType
     key: int
-    asked_s: float
+    requested_s: float
     accepted_s: float
     delay_s: float = 0.0
     unique: str = ""
@@ -61,7 +65,7 @@ class Effect:
     """
 
     number: int
-    work: TaskType
+    task_type: TaskType
     key: int
     at_s: float
     began_s: float = 0.0
@@ -122,13 +126,13 @@ class History:
     Attributes:
         balances: The final balance of each account. All started with `opening_cents`.
         states: The final state of each accepted key, as the cluster reported it.
-        missing_nodes: The nodes that were not ready in time, with the reasons.
+        unready_nodes: The nodes that were not ready in time, with the reasons.
         accepts_submits: Whether the last submit was answered in time.
         refused: The error message, if a valid submit was refused.
         recovery_timeout_s: The time allowed for recovery after the last fault.
         explained: The cluster's explanations for some unfinished tasks.
         started_s: When fault injection could start.
-        witnessed: The effect count of the user's handler by submit number, or None without `--witness`.
+        user_effect_counts: The effect count of the user's handler by submit number, or None without `--witness`.
         user_guarantee: The guarantee of the user's handler.
         fired: The schedule's number of firings according to the cluster, or None if it could not be read.
         cancelled: The keys that the cluster reported as cancelled before they started.
@@ -136,8 +140,8 @@ class History:
         in_outbox: When each relayed order's task entered and left the outbox.
         limit: The concurrency limit of the limited tasks.
         leaks: Descriptions of leaked resources.
-        offset_samples: Oldest first.
-        released_s: When the rate limit of the backlog was cleared.
+        offset_samples: The samples of which tasks a crash would have redelivered, oldest first.
+        backlog_released_s: When the rate limit of the backlog was cleared.
     """
 
     accepted: Sequence[AcceptedSubmit]
@@ -146,14 +150,14 @@ class History:
     balances: Mapping[int, int] = field(default_factory=dict)
     opening_cents: int = 0
     states: Mapping[int, TaskState] = field(default_factory=dict)
-    missing_nodes: Sequence[str] = ()
+    unready_nodes: Sequence[str] = ()
     accepts_submits: bool = True
     refused: str = ""
     faults: Sequence[InjectedFault] = ()
     recovery_timeout_s: float = 60.0
     explained: Mapping[int, str] = field(default_factory=dict)
     started_s: float = 0.0
-    witnessed: Mapping[int, int] | None = None
+    user_effect_counts: Mapping[int, int] | None = None
     user_guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
     fired: int | None = 0
     cancelled: Set[int] = frozenset()
@@ -163,4 +167,4 @@ class History:
     limit: int = 0
     leaks: Sequence[str] = ()
     offset_samples: Sequence[OffsetSample] = ()
-    released_s: float = 0.0
+    backlog_released_s: float = 0.0

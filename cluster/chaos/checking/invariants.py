@@ -72,7 +72,7 @@ INVARIANTS: dict[str, Invariant] = {
 def check_invariants(history: History) -> dict[str, list[Violation]]:
     """Return the violations of each invariant. Invariants for which the run has no evidence are omitted."""
     has_evidence = {
-        USER_HANDLER_INVARIANT: history.witnessed is not None,
+        USER_HANDLER_INVARIANT: history.user_effect_counts is not None,
         OFFSETS_INVARIANT: bool(history.offset_samples),
     }
     return {name: invariant.find(history) for name, invariant in INVARIANTS.items() if has_evidence.get(name, True)}

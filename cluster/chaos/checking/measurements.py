@@ -1,7 +1,8 @@
-"""Figures for the report of a chaos run, such as recovery times. They do not decide whether it passed.
+"""Computes the statistics in the report of a chaos run. They do not decide whether the run passed.
 
-A chaos run injects faults into a cluster under load, and its `History` records the submits, the faults and the
-*effects* that tasks wrote outside the cluster. A task is identified by its integer `key`, and `work` is its type.
+A chaos run injects faults into a cluster while it submits tasks. Each task leaves evidence that it ran, called its
+*effect*: a line in a file, or a transfer between two test accounts. The run's `History` records the accepted submits,
+the faults and the effects. In all of these records, `key` is the task's integer ID.
 """
 
 from __future__ import annotations
@@ -15,45 +16,56 @@ from quorate.cluster.chaos.checking.queries import (
     MAY_HAVE_NO_EFFECT,
     executed_orders,
     first_effect_times,
+    keys_at_risk,
     keys_with_effects,
-    may_be_lost,
     orders_at_risk,
 )
 
 
 def recovery_times(history: History) -> list[float]:
-    """Return each fault's recovery time: the seconds from its end until all tasks due by then had run.
-
-    Tasks that never ran are ignored here, because the checkers report them.
-    """
-    first_run = first_runs(history)
-    # (due time, first run) of each task, ordered by due time.
-    tasks = sorted((submit.accepted_s + submit.delay_s, first_run.get(submit.key, 0.0)) for submit in history.accepted)
-    # `latest[n]` is the time by which the first n tasks had all run.
-    latest = list(accumulate((run_s for _, run_s in tasks), max, initial=0.0))
+    """Return each fault's recovery time: the seconds from its end until all tasks that were due by then had run."""
+    first_effect_s = prompt_first_effect_times(history)
+    # The (due time, first effect time) of each task, ordered by due time. A task without an entry gets the time 0, so
+    # it cannot lengthen a recovery. Lost tasks are reported elsewhere, as violations.
+    tasks = sorted(
+        (submit.accepted_s + submit.delay_s, first_effect_s.get(submit.key, 0.0)) for submit in history.accepted
+    )
+    # `all_ran_by_s[n]` is the time by which the first n of these tasks had all run.
+    all_ran_by_s = list(accumulate((effect_s for _, effect_s in tasks), max, initial=0.0))
     times_s = []
     for fault in history.faults:
         due_count = bisect_right(tasks, (fault.ended_s, math.inf))
-        times_s.append(max(0.0, latest[due_count] - fault.ended_s))
+        times_s.append(max(0.0, all_ran_by_s[due_count] - fault.ended_s))
     return times_s
 
 
-def first_runs(history: History) -> dict[int, float]:
-    """Return each task's first effect time by key, except for slow and backlogged tasks, which are late by design."""
-    prompt_effects = (effect for effect in history.effects if effect.work not in (TaskType.SLOW, TaskType.BACKLOGGED))
+def prompt_first_effect_times(history: History) -> dict[int, float]:
+    """Return the time of each task's first effect by key, for the tasks that should take effect promptly.
+
+    Two types are late by design and left out: slow tasks sleep first, and backlogged tasks wait behind a rate limit.
+    """
+    late_types = (TaskType.SLOW, TaskType.BACKLOGGED)
+    prompt_effects = (effect for effect in history.effects if effect.task_type not in late_types)
     return first_effect_times([*prompt_effects, *history.transfers])
 
 
-def released_backlog(history: History) -> int:
-    """Return how many backlogged tasks were still waiting when their rate limit was cleared."""
-    ran = {effect.key for effect in history.effects if effect.at_s < history.released_s}
-    waiting = (submit for submit in history.accepted if submit.work is TaskType.BACKLOGGED and submit.key not in ran)
-    return sum(submit.accepted_s < history.released_s for submit in waiting)
+def count_released_backlog(history: History) -> int:
+    """Count the backlogged tasks that were still waiting when the run cleared their rate limit, after the faults."""
+    released_s = history.backlog_released_s
+    keys_already_run = {effect.key for effect in history.effects if effect.at_s < released_s}
+    backlog = (submit for submit in history.accepted if submit.task_type is TaskType.BACKLOGGED)
+    return sum(submit.accepted_s < released_s and submit.key not in keys_already_run for submit in backlog)
 
 
-def lost_with_brokers(history: History) -> int:
-    """Return how many tasks were lost in broker failovers, counting only those that must leave an effect."""
-    with_required_effect = [submit for submit in history.accepted if submit.work not in MAY_HAVE_NO_EFFECT]
-    # Outbox tasks are not among the accepted submits, so they are counted by their order number.
-    orders = orders_at_risk(history) - executed_orders(history)
-    return len(may_be_lost(with_required_effect, history.faults) - keys_with_effects(history)) + len(orders)
+def count_lost_in_failovers(history: History) -> int:
+    """Count the tasks that were lost in Kafka broker failovers, which `--acks 1` allows.
+
+    A task is *at risk* if it was submitted around the time of a failover. It counts as lost if it is at risk and has
+    no effect, although its type always leaves one.
+    """
+    must_have_effect = [submit for submit in history.accepted if submit.task_type not in MAY_HAVE_NO_EFFECT]
+    lost_keys = keys_at_risk(must_have_effect, history.faults) - keys_with_effects(history)
+    # The run also writes shop orders to a database, and each order submits one task through an outbox table. These
+    # tasks are not in `history.accepted`, so they are identified by their order number.
+    lost_orders = orders_at_risk(history) - executed_orders(history)
+    return len(lost_keys) + len(lost_orders)

@@ -1,10 +1,11 @@
-"""Queries on a chaos run's history that the checkers, the measurements and the run itself share.
+"""Answers questions about a chaos run's history, such as which tasks ran and which were allowed to be lost.
 
-The history records the submits, the injected faults and the *effects* that tasks wrote outside the cluster. A task is
-identified by its integer `key`, and `work` is its type. An *order* is a database transaction that stores a task in an
-outbox table, from which a relay submits it.
+A chaos run injects faults into a cluster while it submits tasks. Each task leaves evidence that it ran, called its
+*effect*: a line in a file, or a transfer between two test accounts. The `History` records the submits, the faults and
+the effects. A task is identified by its integer `key`.
 
-With `--acks 1`, a broker failover may lose acknowledged tasks. That is expected, so the checkers skip those tasks.
+With `--acks 1`, a Kafka broker acknowledges a record before it is replicated, so a broker failover may lose it. Tasks
+that were submitted around the time of such a failover are *at risk*, and losing them does not fail the run.
 """
 
 from __future__ import annotations
@@ -17,10 +18,12 @@ from quorate.cluster.values.task import Cancellation, TaskState
 FINAL_STATES = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
 MAY_HAVE_NO_EFFECT = (TaskType.AT_MOST_ONCE, TaskType.CANCELLED, TaskType.USER_HANDLER)
 REPLICATION_S = 1.0  # time within which a record is replicated to the other brokers
-BROKER_DEATH_S = 2.0  # a dying broker runs alone for half a second, and its last responses are still in transit
+# How long after the start of a failover the dying broker's acknowledgments can still arrive. The fault lets that broker
+# run for half a second while the others are paused, and its last responses are then still in transit.
+BROKER_DEATH_S = 2.0
 
 
-def may_be_lost(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFault]) -> set[int]:
+def keys_at_risk(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFault]) -> set[int]:
     """Return the keys that a broker failover may have lost.
 
     Tasks with an idempotency key or an order key are safe, because they are replicated before they are acknowledged.
@@ -29,23 +32,26 @@ def may_be_lost(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFau
     return {
         submit.key
         for submit in accepted
-        if submit.work not in (TaskType.UNIQUE, TaskType.ORDER_KEY)
+        if submit.task_type not in (TaskType.UNIQUE, TaskType.ORDER_KEY)
         and any(at_s - REPLICATION_S <= submit.accepted_s <= at_s + BROKER_DEATH_S for at_s in failover_times)
     }
 
 
 def durable_submits(history: History) -> Iterable[AcceptedSubmit]:
-    """Return the submits that must not be lost, one per key. Submits with the same unique value share a key."""
-    lost = may_be_lost(history.accepted, history.faults)
+    """Return the submits that must not be lost, one per key. Submits with one idempotency key share a task key."""
+    at_risk = keys_at_risk(history.accepted, history.faults)
     first: dict[int, AcceptedSubmit] = {}
     for submit in history.accepted:
-        if submit.key not in lost:
+        if submit.key not in at_risk:
             first.setdefault(submit.key, submit)
     return first.values()
 
 
 def orders_at_risk(history: History) -> set[int]:
-    """Return the orders whose task a broker failover may have lost, because it was in the outbox at that time."""
+    """Return the numbers of the orders whose task was in the outbox around the time of a broker failover.
+
+    An *order* is a database transaction that stores a task in the outbox table. A relay process then submits the task.
+    """
     failover_times = [fault.began_s for fault in history.faults if fault.may_lose]
     return {
         number
@@ -56,7 +62,7 @@ def orders_at_risk(history: History) -> set[int]:
 
 def executed_orders(history: History) -> set[int]:
     """Return the numbers of the orders whose task ran."""
-    return {effect.number for effect in history.effects if effect.work is TaskType.OUTBOX}
+    return {effect.number for effect in history.effects if effect.task_type is TaskType.OUTBOX}
 
 
 def keys_with_effects(history: History) -> set[int]:
@@ -72,14 +78,14 @@ def first_effect_times(effects: Iterable[Effect | Transfer]) -> dict[int, float]
     return first_times
 
 
-def is_settled(work: TaskType, state: TaskState) -> bool:
+def is_settled(task_type: TaskType, state: TaskState) -> bool:
     """Return whether the cluster is done with a task for now.
 
     A task of the user's own code may also be waiting for a retry, or be in doubt: waiting for an operator to decide
     whether its effect has happened.
     """
     return state in FINAL_STATES or (
-        work is TaskType.USER_HANDLER and state in (TaskState.RETRYING, TaskState.IN_DOUBT)
+        task_type is TaskType.USER_HANDLER and state in (TaskState.RETRYING, TaskState.IN_DOUBT)
     )
 
 

@@ -8,8 +8,8 @@ An exactly-once handler has a *check*: a function that gets the same arguments a
 already happened. The cluster calls it before it repeats an interrupted run. `lane` is the handler's cost class, which
 selects its workers. `context.key` is the task's ID.
 
-Common arguments: `effects` is the path of the file that gets one line per effect, `work` the value of the `TaskType`,
-`number` the submit's sequence number, and `work_s` how long the task sleeps.
+Common arguments: `effects` is the path of the file that gets one line per effect, `task_type` the value of a
+`TaskType`, `number` the submit's sequence number, and `work_s` how long the task sleeps.
 """
 
 from __future__ import annotations
@@ -34,21 +34,21 @@ SETTLE_S = 0.1
 
 
 @handler(lane="cpu-short", guarantee="at-least-once", retry=RETRY)
-def chaos_append(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    _append(effects, work, number, work_s, context)
+def chaos_append(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
+    _append(effects, task_type, number, work_s, context)
 
 
 @handler(lane="cpu-short", guarantee="at-most-once")
-def chaos_at_most_once(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
-    _append(effects, work, number, work_s, context)
+def chaos_at_most_once(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
+    _append(effects, task_type, number, work_s, context)
 
 
 @handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
-def chaos_limited(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
+def chaos_limited(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     """Sleep, then record an effect with its start time, which shows how many of these tasks ran concurrently."""
     began_s = now_s()
     time.sleep(work_s)
-    _write_effect(effects, work, number, context, f" {began_s:.6f}")
+    _write_effect(effects, task_type, number, context, f" {began_s:.6f}")
 
 
 @handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
@@ -85,9 +85,9 @@ def chaos_burden(data: bytes) -> None:
     """Do nothing. The large argument only makes the node allocate memory."""
 
 
-def _append(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
+def _append(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     time.sleep(work_s / 2)
-    _write_effect(effects, work, number, context)
+    _write_effect(effects, task_type, number, context)
     time.sleep(work_s / 2)
 
 
@@ -96,39 +96,41 @@ def now_s() -> float:
     return time.clock_gettime(time.CLOCK_REALTIME)
 
 
-def _write_effect(effects: str, work: str, number: int, context: Context, suffix: str = "") -> None:
+def _write_effect(effects: str, task_type: str, number: int, context: Context, suffix: str = "") -> None:
     file = os.open(effects, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
     try:
-        os.write(file, f"{now_s():.6f} {context.key} {number} {work}{suffix}\n".encode())  # one atomic append
+        os.write(file, f"{now_s():.6f} {context.key} {number} {task_type}{suffix}\n".encode())  # one atomic append
     finally:
         os.close(file)
 
 
-def has_line(effects: str, work: str, number: int, work_s: float, context: Context) -> bool:
+def has_line(effects: str, task_type: str, number: int, work_s: float, context: Context) -> bool:
     """Return whether this task's line is in the effects file. This is the check of several handlers."""
     file = Path(effects)
-    return file.exists() and f" {context.key} {number} {work}\n" in file.read_text()
+    return file.exists() and f" {context.key} {number} {task_type}\n" in file.read_text()
 
 
 @handler(lane="io-long", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
-async def chaos_slow(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
+async def chaos_slow(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     """Sleep, then record an effect. Nothing rejects an older attempt's write, so concurrent attempts record two."""
     await asyncio.sleep(work_s)
-    _write_effect(effects, work, number, context)
+    _write_effect(effects, task_type, number, context)
 
 
 @handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
-def chaos_backlogged(effects: str, work: str, number: int, work_s: float, context: Context) -> None:
+def chaos_backlogged(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     """Record an effect after waiting for a long time behind a rate limit.
 
     The cluster copies long-waiting tasks to the end of their Kafka partition. Running both the original and the copy
     would record two effects.
     """
-    _write_effect(effects, work, number, context)
+    _write_effect(effects, task_type, number, context)
 
 
-def has_special_line(effects: str, work: str, number: int, work_s: float, padding: bytes, context: Context) -> bool:
-    return has_line(effects, work, number, work_s, context)
+def has_special_line(
+    effects: str, task_type: str, number: int, work_s: float, padding: bytes, context: Context
+) -> bool:
+    return has_line(effects, task_type, number, work_s, context)
 
 
 # Only one node has this handler, so the other nodes must pass (*lend*) its tasks to that node.
@@ -136,9 +138,11 @@ if os.environ.get(SPECIAL_VARIABLE):
     special_check = checks.callback(has_special_line, settle_s=SETTLE_S)
 
     @handler(lane="cpu-short", guarantee="exactly-once", check=special_check, retry=RETRY)
-    def chaos_special(effects: str, work: str, number: int, work_s: float, padding: bytes, context: Context) -> None:
+    def chaos_special(
+        effects: str, task_type: str, number: int, work_s: float, padding: bytes, context: Context
+    ) -> None:
         """Record an effect. Lending a task again while it still runs would record two."""
-        _append(effects, work, number, work_s, context)
+        _append(effects, task_type, number, work_s, context)
 
 
 # This check looks for a row that `transferred.transaction` writes in the same transaction as the transfer.

@@ -48,7 +48,7 @@ def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
                 is_paused = True
             [view] = client.schedules.list(SCHEDULE)
             fired = view.fired
-            ran = {effect.number for effect in read_effects(effects) if effect.work is TaskType.SCHEDULED}
+            ran = {effect.number for effect in read_effects(effects) if effect.task_type is TaskType.SCHEDULED}
             # `waiting` counts the firings that have not been stored as tasks yet.
             if view.waiting == 0 and len(ran) >= fired:
                 break

@@ -83,7 +83,7 @@ class Orders:
         self._stopping.set()
         self._thread.join(JOIN_TIMEOUT_S)
         while time.monotonic() < deadline:
-            if self.committed <= {effect.number for effect in read_effects() if effect.work is TaskType.OUTBOX}:
+            if self.committed <= {effect.number for effect in read_effects() if effect.task_type is TaskType.OUTBOX}:
                 return
             time.sleep(POLL_S)
 
@@ -106,8 +106,8 @@ class Orders:
             while not self._stopping.wait(ORDER_INTERVAL_S):
                 number += 1
                 connection.execute("BEGIN IMMEDIATE")
-                work, work_s = TaskType.OUTBOX.value, 0.0
-                self._outbox.submit(connection, "chaos_append", str(self._effects), work, number, work_s)
+                task_type, work_s = TaskType.OUTBOX.value, 0.0
+                self._outbox.submit(connection, "chaos_append", str(self._effects), task_type, number, work_s)
                 connection.execute(INSERT_ORDER, (number, time.time()))
                 if number % ROLLBACK_EVERY != 0:
                     connection.commit()

@@ -1,8 +1,7 @@
 """Submits the chaos workload at a low, steady rate, and records each acknowledgment before continuing.
 
 A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. An unanswered submit is repeated with
-the same *key* (task ID) until it is answered, as an application should do. `number` is a submit's sequence number, and
-`work` its `TaskType`.
+the same *key* (task ID) until it is answered, as an application should do. `number` is a submit's sequence number.
 """
 
 from __future__ import annotations
@@ -28,19 +27,22 @@ ATTEMPT_TIMEOUT_S = 5.0
 RETRY_S = 0.1
 CANCEL_THREADS = 4
 BACKLOG_TIMEOUT_S = 60.0
-# Legitimate refusals, after which the task is skipped: the backlog is full, or the only node with the handler is down.
-SKIPPED = {(TaskType.BACKLOGGED, "resource-exhausted"), (TaskType.SPECIAL, "unknown-handler")}
+# The (task type, error code) pairs after which a task is skipped. The rate-limited backlog may be full. The handler of
+# the special tasks exists on only one node, which may be down.
+EXPECTED_REFUSALS = {(TaskType.BACKLOGGED, "resource-exhausted"), (TaskType.SPECIAL, "unknown-handler")}
+# The fields of `AcceptedSubmit` that have another name in the log file, whose format must not change.
+JSON_NAMES = {"task_type": "work", "requested_s": "asked_s"}
 
 
 class Submitter:
-    """A thread that submits the tasks from `draw(number)`, and logs each accepted one to `file` as a line of JSON."""
+    """A thread that submits the tasks from `make_task(number)`, and logs each accepted one to `file` as JSON."""
 
-    def __init__(self, addresses: str, draw: Callable[[int], tuple[TaskType, NewTask]], file: Path) -> None:
+    def __init__(self, addresses: str, make_task: Callable[[int], tuple[TaskType, NewTask]], file: Path) -> None:
         self.accepted: list[AcceptedSubmit] = []
         self.cancelled: set[int] = set()  # the keys of the tasks that were cancelled before they started
         self.refused: str = ""  # the error, if a permanent refusal stopped the thread
         self.is_user_task_refused = False  # whether the refused task was for the user's handler, which may be at fault
-        self._client, self._draw, self._file = Client(addresses, timeout_s=ATTEMPT_TIMEOUT_S), draw, file
+        self._client, self._make_task, self._file = Client(addresses, timeout_s=ATTEMPT_TIMEOUT_S), make_task, file
         # `_stopping` prevents further submits, and `_giving_up` also ends the retries of the current one.
         self._stopping, self._giving_up = threading.Event(), threading.Event()
         self._cancels = ThreadPoolExecutor(CANCEL_THREADS, "chaos-cancels")  # cancellations are slower than submits
@@ -51,17 +53,17 @@ class Submitter:
 
         Call it before `start`.
         """
-        asked_s = time.time()
+        requested_s = time.time()
         responses = self._client.submit_tasks(list(tasks.values()), timeout_s=BACKLOG_TIMEOUT_S)
-        work, now_s = TaskType.BACKLOGGED, time.time()
+        task_type, now_s = TaskType.BACKLOGGED, time.time()
         with self._file.open("a", encoding="utf-8") as file:
             for number, response in zip(tasks, responses, strict=True):
                 if response.error is None:
                     accepted = AcceptedSubmit(
-                        number=number, work=work, key=response.key, asked_s=asked_s, accepted_s=now_s
+                        number=number, task_type=task_type, key=response.key, requested_s=requested_s, accepted_s=now_s
                     )
                     self._record(accepted, file)
-                elif (work, response.code) not in SKIPPED:
+                elif (task_type, response.code) not in EXPECTED_REFUSALS:
                     raise Unavailable(f"the backlog could not be submitted: {response.error}")
 
     def start(self) -> None:
@@ -86,41 +88,42 @@ class Submitter:
                 number += 1
                 # After an outage, catch up by at most one second.
                 next_s = max(next_s + 1 / TASKS_PER_S, time.monotonic() - 1.0)
-                work, task = self._draw(number)
+                task_type, task = self._make_task(number)
                 try:
-                    accepted = self._submit(number, work, task)
+                    accepted = self._submit(number, task_type, task)
                 except Exception as error:  # any error must stop the run, which is pointless without submits
-                    self.is_user_task_refused = work is TaskType.USER_HANDLER
+                    self.is_user_task_refused = task_type is TaskType.USER_HANDLER
                     self.refused = f"submit {number} of {task.handler!r} was refused: {error}"
                     return
                 if accepted is None:
                     continue
-                if work is TaskType.CANCELLED:
+                if task_type is TaskType.CANCELLED:
                     self._cancels.submit(self._cancel, accepted.key)
                 self._record(accepted, file)
 
     def _record(self, accepted: AcceptedSubmit, file: TextIO) -> None:
-        file.write(json.dumps(asdict(accepted) | {"work": accepted.work.value}) + "\n")
+        fields = asdict(accepted) | {"task_type": accepted.task_type.value}
+        file.write(json.dumps({JSON_NAMES.get(name, name): value for name, value in fields.items()}) + "\n")
         file.flush()
         self.accepted.append(accepted)
 
-    def _submit(self, number: int, work: TaskType, task: NewTask) -> AcceptedSubmit | None:
+    def _submit(self, number: int, task_type: TaskType, task: NewTask) -> AcceptedSubmit | None:
         """Repeat a submit until it is answered. Return None if it is skipped or the run ends. Raises `Refused`."""
-        asked_s = time.time()
+        requested_s = time.time()
         while not self._giving_up.is_set():
             response = self._submit_once(task)
             if response.error is None:
                 return AcceptedSubmit(
                     number=number,
-                    work=work,
+                    task_type=task_type,
                     key=response.key,
-                    asked_s=asked_s,
+                    requested_s=requested_s,
                     accepted_s=time.time(),
                     delay_s=task.delay_s,
                     unique=task.unique,
                     order_key=task.order_key,
                 )
-            if (work, response.code) in SKIPPED:
+            if (task_type, response.code) in EXPECTED_REFUSALS:
                 return None
             if response.code not in ("unavailable", "resource-exhausted"):
                 raise Refused(response.error)

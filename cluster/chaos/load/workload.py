@@ -1,9 +1,9 @@
 """Generates the tasks of a chaos run from its seed, and reads their effects.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. The handlers are in `handlers.py`. A
-task's *effect* is a line in the file `effects`, or a transfer between accounts (`bank.py`). `work` is a task's type,
-and `work_s` how long it sleeps. Tasks that share an *order key* must run one at a time in submit order, and submits
-that share a *unique value* must create only one task.
+A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Each task has a randomly drawn
+`TaskType`, which tests one guarantee or feature. The task functions (handlers) are in `handlers.py`, and `work_s` tells
+them how long to sleep. A task leaves evidence that it ran, called its *effect*: a line in the file `effects`, or a
+transfer between test accounts (`bank.py`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from quorate.executor import encode_arguments
 
 HANDLERS = "quorate.cluster.chaos.load.handlers"  # not imported here, because that would register the handlers
 BANK_VARIABLE = "QUORATE_CHAOS_BANK"  # environment variable with the address of the accounts
-# Set in the environment of the one node that has the handler `chaos_special`. The others pass such tasks to it.
+# The handler of *special* tasks exists only on the node that has this environment variable. The other nodes must pass
+# these tasks to that node.
 SPECIAL_VARIABLE = "QUORATE_CHAOS_SPECIAL"
 # The relative frequency of each type of task
 WEIGHTS = {
@@ -38,13 +39,14 @@ WEIGHTS = {
 DELAY_S = (0.5, 5.0)  # the range of the delays of delayed tasks
 CANCEL_S = 3.0  # delay of the tasks that are cancelled right after their submit
 LIMIT, LIMITED_S = 2, 0.1  # the concurrency limit, and the duration of each limited task
+# Tasks that share an *order key* must run one at a time, in submit order.
 ORDER_KEYS, ORDERED_TASK_S = 4, 0.05  # the number of order keys, and the duration of each task that has one
 FAILING_SHARE = 0.1  # the fraction of tasks with an order key that fail their first attempt
 BACKLOG_TASKS, BACKLOG_PER_MINUTE = 3000, 100  # submitted before the first fault, and their rate limit
 # Some special tasks are too large to be passed between nodes in a message, and must be read from Kafka. They also fill
 # the task topic, which makes the cluster copy the waiting backlog to the end of its partitions.
 LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
-SUBMITS_PER_VALUE = 3  # the average number of submits with the same unique value
+SUBMITS_PER_VALUE = 3  # the average number of submits with the same unique value (idempotency key)
 SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # task durations, and the fraction of long tasks
 SLOW_S = (10.0, 20.0)  # the range of slow tasks' durations; a silent node's tasks are taken over after 11 s or more
 
@@ -52,44 +54,44 @@ SLOW_S = (10.0, 20.0)  # the range of slow tasks' durations; a silent node's tas
 def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> tuple[TaskType, NewTask]:
     """Return the task with this sequence number, which is always the same for the same seed."""
     rng = random.Random(f"{seed} {number}")
-    task_types = [work for work in WEIGHTS if user_handler or work is not TaskType.USER_HANDLER]
-    (work,) = rng.choices(task_types, [WEIGHTS[task_type] for task_type in task_types])
+    task_types = [task_type for task_type in WEIGHTS if user_handler or task_type is not TaskType.USER_HANDLER]
+    (task_type,) = rng.choices(task_types, [WEIGHTS[task_type] for task_type in task_types])
     work_s = LONG_S if rng.random() < LONG_SHARE else SHORT_S
-    match work:
+    match task_type:
         case TaskType.USER_HANDLER:
-            return work, NewTask(handler=user_handler, arguments=encode_arguments((number,), {}))
+            return task_type, NewTask(handler=user_handler, arguments=encode_arguments((number,), {}))
         case TaskType.EXACTLY_ONCE:
             source, target = rng.sample(range(ACCOUNTS), 2)
             cents = rng.randrange(1, 1000)
             transfer = (number, source, target, cents, work_s)
-            return work, NewTask(handler="chaos_transfer", arguments=encode_arguments(transfer, {}))
+            return task_type, NewTask(handler="chaos_transfer", arguments=encode_arguments(transfer, {}))
         case TaskType.SLOW:
-            slow = (str(effects), work.value, number, round(rng.uniform(*SLOW_S), 3))
-            return work, NewTask(handler="chaos_slow", arguments=encode_arguments(slow, {}))
+            slow = (str(effects), task_type.value, number, round(rng.uniform(*SLOW_S), 3))
+            return task_type, NewTask(handler="chaos_slow", arguments=encode_arguments(slow, {}))
         case TaskType.BACKLOGGED:
-            return work, backlog_task(number, effects)
+            return task_type, backlog_task(number, effects)
         case TaskType.SPECIAL:
-            special = (str(effects), work.value, number, work_s)
+            special = (str(effects), task_type.value, number, work_s)
             padding = {"padding": bytes(LARGE_BYTES if rng.random() < LARGE_SHARE else 0)}
-            return work, NewTask(handler="chaos_special", arguments=encode_arguments(special, padding))
+            return task_type, NewTask(handler="chaos_special", arguments=encode_arguments(special, padding))
         case TaskType.ORDER_KEY:
             is_failing = rng.random() < FAILING_SHARE
             step = encode_arguments((str(effects), number, ORDERED_TASK_S, is_failing), {})
             name, order_key = rng.choice(("chaos_step", "chaos_long_step")), f"order-{rng.randrange(ORDER_KEYS)}"
-            return work, NewTask(handler=name, arguments=step, order_key=order_key)
+            return task_type, NewTask(handler=name, arguments=step, order_key=order_key)
         case TaskType.LIMITED:
-            limited = (str(effects), work.value, number, LIMITED_S)
-            return work, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))
-    name = "chaos_at_most_once" if work is TaskType.AT_MOST_ONCE else "chaos_append"
-    arguments = encode_arguments((str(effects), work.value, number, work_s), {})
-    if work is TaskType.UNIQUE:
+            limited = (str(effects), task_type.value, number, LIMITED_S)
+            return task_type, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))
+    name = "chaos_at_most_once" if task_type is TaskType.AT_MOST_ONCE else "chaos_append"
+    arguments = encode_arguments((str(effects), task_type.value, number, work_s), {})
+    if task_type is TaskType.UNIQUE:
         # Roughly the number of unique submits so far. The set of values grows with it, so that values keep repeating.
         submits = number * WEIGHTS[TaskType.UNIQUE] // 100
-        return work, NewTask(
+        return task_type, NewTask(
             handler=name, arguments=arguments, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
         )
-    delay_s = {TaskType.DELAYED: round(rng.uniform(*DELAY_S), 3), TaskType.CANCELLED: CANCEL_S}.get(work, 0.0)
-    return work, NewTask(handler=name, arguments=arguments, delay_s=delay_s)
+    delay_s = {TaskType.DELAYED: round(rng.uniform(*DELAY_S), 3), TaskType.CANCELLED: CANCEL_S}.get(task_type, 0.0)
+    return task_type, NewTask(handler=name, arguments=arguments, delay_s=delay_s)
 
 
 def backlog_task(number: int, effects: Path) -> NewTask:
@@ -104,6 +106,6 @@ def read_effects(path: Path) -> list[Effect]:
         return []
     rows = (line.split() for line in path.read_text(encoding="utf-8").splitlines())
     return [
-        Effect(at_s=float(at), key=int(key), number=int(number), work=TaskType(work), began_s=float(*began))
-        for at, key, number, work, *began in rows
+        Effect(at_s=float(at), key=int(key), number=int(number), task_type=TaskType(task_type), began_s=float(*began))
+        for at, key, number, task_type, *began in rows
     ]

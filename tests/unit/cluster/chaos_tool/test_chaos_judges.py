@@ -21,7 +21,7 @@ from quorate.cluster.chaos.checking.invariants import (
     USER_HANDLER_INVARIANT,
     check_invariants,
 )
-from quorate.cluster.chaos.checking.measurements import lost_with_brokers, recovery_times, released_backlog
+from quorate.cluster.chaos.checking.measurements import count_lost_in_failovers, count_released_backlog, recovery_times
 from quorate.cluster.chaos.checking.queries import has_never_run
 from quorate.cluster.values.task import Cancellation, CancelState, TaskState
 from quorate.executor import Guarantee
@@ -29,12 +29,12 @@ from quorate.executor import Guarantee
 pytestmark = pytest.mark.unit
 
 
-def accepted(key: int, work: TaskType, at_s: float = 10.0, **more: object) -> AcceptedSubmit:
-    return AcceptedSubmit(number=key, work=work, key=key, asked_s=at_s, accepted_s=at_s + 0.01, **more)
+def accepted(key: int, task_type: TaskType, at_s: float = 10.0, **more: object) -> AcceptedSubmit:
+    return AcceptedSubmit(number=key, task_type=task_type, key=key, requested_s=at_s, accepted_s=at_s + 0.01, **more)
 
 
-def effect(key: int, work: TaskType, at_s: float = 10.1, number: int | None = None) -> Effect:
-    return Effect(number=key if number is None else number, work=work, key=key, at_s=at_s)
+def effect(key: int, task_type: TaskType, at_s: float = 10.1, number: int | None = None) -> Effect:
+    return Effect(number=key if number is None else number, task_type=task_type, key=key, at_s=at_s)
 
 
 def limited(key: int, began_s: float, at_s: float) -> Effect:
@@ -95,15 +95,15 @@ def test_a_good_history_breaks_no_promise() -> None:
         promise: [] for promise in INVARIANTS if promise not in (USER_HANDLER_INVARIANT, OFFSETS_INVARIANT)
     }
     samples = [OffsetSample(began_s=11.0, ended_s=11.1, open_keys={6, 9})]
-    assert check_invariants(replace(GOOD, witnessed={7: 2, 8: 3}, offset_samples=samples)) == {
+    assert check_invariants(replace(GOOD, user_effect_counts={7: 2, 8: 3}, offset_samples=samples)) == {
         promise: [] for promise in INVARIANTS
     }
 
 
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
-    [lost] = check_invariants(replace(GOOD, witnessed={8: 1}))[USER_HANDLER_INVARIANT]
+    [lost] = check_invariants(replace(GOOD, user_effect_counts={8: 1}))[USER_HANDLER_INVARIANT]
     assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.message
-    [doubled] = check_invariants(replace(GOOD, witnessed={7: 2}, user_guarantee=Guarantee.AT_MOST_ONCE))[
+    [doubled] = check_invariants(replace(GOOD, user_effect_counts={7: 2}, user_guarantee=Guarantee.AT_MOST_ONCE))[
         USER_HANDLER_INVARIANT
     ]
     assert "your at-most-once task 7 (submit 7) took effect 2 times" in doubled.message
@@ -160,21 +160,21 @@ def without(key: int) -> list[Effect]:
         ),
         *(
             (
-                replace(GOOD, effects=[*GOOD.effects, effect(40, work), effect(40, work)]),
+                replace(GOOD, effects=[*GOOD.effects, effect(40, task_type), effect(40, task_type)]),
                 "backlogged and lent exactly-once tasks have one effect",
-                f"{work.value} exactly-once task 40 took effect 2 times",
+                f"{task_type.value} exactly-once task 40 took effect 2 times",
             )
-            for work in (TaskType.BACKLOGGED, TaskType.SPECIAL)
+            for task_type in (TaskType.BACKLOGGED, TaskType.SPECIAL)
         ),
         *(
             (
                 replace(
-                    GOOD, accepted=[*GOOD.accepted, accepted(40, work)], states={**GOOD.states, 40: TaskState.DONE}
+                    GOOD, accepted=[*GOOD.accepted, accepted(40, task_type)], states={**GOOD.states, 40: TaskState.DONE}
                 ),
                 "nothing that was accepted is lost",
-                f"task 40 ({work.value})",
+                f"task 40 ({task_type.value})",
             )
-            for work in (TaskType.BACKLOGGED, TaskType.SPECIAL)
+            for task_type in (TaskType.BACKLOGGED, TaskType.SPECIAL)
         ),
         (
             replace(
@@ -227,7 +227,7 @@ def without(key: int) -> list[Effect]:
             "task 1 (at-least-once) was still waiting",
         ),
         (
-            replace(GOOD, missing_nodes=["node2"]),
+            replace(GOOD, unready_nodes=["node2"]),
             "the cluster is whole and all tasks have ended",
             "node2 was not ready",
         ),
@@ -278,7 +278,7 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
     died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=True)
     found = check_invariants(replace(broken, faults=[died]))
     assert [one.keys for violations in found.values() for one in violations] == [(5,), (5,)]
-    assert lost_with_brokers(replace(broken, faults=[died])) == 4
+    assert count_lost_in_failovers(replace(broken, faults=[died])) == 4
     for other in (replace(died, may_lose=False), replace(died, began_s=11.5), replace(died, began_s=7.5)):
         assert len(check_invariants(replace(broken, faults=[other]))["nothing that was accepted is lost"]) == 5
 
@@ -297,7 +297,7 @@ def test_an_order_may_be_lost_only_with_the_broker_that_it_was_relayed_to(in_out
     died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=may_lose)
     history = replace(GOOD, committed={1, 3, 4}, in_outbox=in_outbox, faults=[died])
     assert any(check_invariants(history).values()) != is_excused
-    assert lost_with_brokers(history) == is_excused
+    assert count_lost_in_failovers(history) == is_excused
 
 
 def test_a_task_of_yours_is_lost_when_the_cluster_knows_nothing_of_it() -> None:
@@ -317,9 +317,9 @@ def test_the_backlog_is_counted_at_its_release_and_is_no_part_of_a_recovery() ->
         accepted=[accepted(key, TaskType.BACKLOGGED) for key in (1, 2)],
         effects=[effect(1, TaskType.BACKLOGGED, 20.0), effect(2, TaskType.BACKLOGGED, 31.0)],
         faults=[InjectedFault(kind="kill a node", names=("node1",), began_s=11.0, ended_s=12.0)],
-        released_s=30.0,
+        backlog_released_s=30.0,
     )
-    assert (released_backlog(history), recovery_times(history)) == (1, [0.0])
+    assert (count_released_backlog(history), recovery_times(history)) == (1, [0.0])
 
 
 @pytest.mark.parametrize(

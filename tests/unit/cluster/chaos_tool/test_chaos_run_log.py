@@ -35,7 +35,7 @@ def test_runs_are_summed_by_kind_of_fault(tmp_path: Path) -> None:
 
     add_run(
         log,
-        RunResult(run_config=replace(run_config, seed=8), history=replace(GOOD, effects=[], missing_nodes=["node1"])),
+        RunResult(run_config=replace(run_config, seed=8), history=replace(GOOD, effects=[], unready_nodes=["node1"])),
     )
     assert "No accepted task is lost (1 of 3 runs)" in summary_of(read_runs(log))
     assert "Seeds of the failed runs: 8." in summary_of(read_runs(log))

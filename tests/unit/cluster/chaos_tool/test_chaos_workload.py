@@ -22,10 +22,10 @@ EFFECTS = Path("/effects.log")
 def test_a_seed_gives_the_same_tasks_of_every_kind() -> None:
     drawn = [draw_task(7, number, EFFECTS, "mail") for number in range(1, 400)]
     assert drawn == [draw_task(7, number, EFFECTS, "mail") for number in range(1, 400)]
-    assert {work for work, _ in drawn} == set(TaskType) - {TaskType.SCHEDULED, TaskType.OUTBOX}
+    assert {task_type for task_type, _ in drawn} == set(TaskType) - {TaskType.SCHEDULED, TaskType.OUTBOX}
     assert all(task.handler in ("mail", "chaos_special") or hasattr(handlers, task.handler) for _, task in drawn)
-    assert all((task.delay_s > 0) == (work in (TaskType.DELAYED, TaskType.CANCELLED)) for work, task in drawn)
-    values = [task.unique for work, task in drawn if work is TaskType.UNIQUE]
+    assert all((task.delay_s > 0) == (task_type in (TaskType.DELAYED, TaskType.CANCELLED)) for task_type, task in drawn)
+    values = [task.unique for task_type, task in drawn if task_type is TaskType.UNIQUE]
     assert 1 < len(set(values)) < len(values)
 
 
@@ -33,8 +33,8 @@ def test_an_own_handler_gets_the_number_and_without_one_there_are_none() -> None
     own = [(number, draw_task(7, number, EFFECTS, "mail")) for number in range(1, 100)]
     assert all(
         decode_arguments(task.arguments) == ([number], {})
-        for number, (work, task) in own
-        if work is TaskType.USER_HANDLER
+        for number, (task_type, task) in own
+        if task_type is TaskType.USER_HANDLER
     )
     assert TaskType.USER_HANDLER not in {draw_task(7, number, EFFECTS)[0] for number in range(1, 100)}
 
@@ -52,6 +52,6 @@ def test_what_effects_leave_is_read_again(tmp_path: Path) -> None:
     assert read_effects(tmp_path / "none") == []
     (tmp_path / "effects").write_text("12.5 42 7 at-most-once\n")
     [effect] = read_effects(tmp_path / "effects")
-    assert (effect.at_s, effect.key, effect.number, effect.work) == (12.5, 42, 7, TaskType.AT_MOST_ONCE)
+    assert (effect.at_s, effect.key, effect.number, effect.task_type) == (12.5, 42, 7, TaskType.AT_MOST_ONCE)
     (tmp_path / "effects").write_text("12.5 42 7 limited 12.4\n")
     assert read_effects(tmp_path / "effects")[0].began_s == 12.4
