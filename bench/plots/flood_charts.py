@@ -1,9 +1,10 @@
-"""Draws two charts of a flood of long tasks: the waits of short tasks, and the sizes of the worker pools.
+"""Draws two charts for `bench.lanes`, which floods a node with long tasks while short tasks keep arriving.
 
-`bench.lanes` runs the flood and uses `sampled` to observe the node meanwhile. A *lane* is a class of tasks with similar
-cost, and a handler's *label* is the lane that the node has learned for it. A *slot* is the capacity to run one task.
-The *form* of a worker process says how it runs tasks: one at a time, in threads or in an event loop. `kind` is the type
-of flood, a key of `TITLES`.
+The node sorts tasks into four *lanes* by their cost, such as `cpu-short` and `io-long`, so that long tasks do not delay
+short ones. During the flood, `sampled` records the state of the node's lanes and worker processes.
+
+`draw_flood` then draws how long each short task waited, and how the worker pools changed. Its `kind` says whether the
+long tasks sleep or compute, and is a key of `TITLES`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ NOT_INSTALLED = "no picture drawn: matplotlib is not installed (pip install -e '
 TARGET_WAIT_MS = 20.0
 OWN_COLOUR = "#1f6f8b"
 LANE_COLOURS = {"cpu-short": OWN_COLOUR, "cpu-long": "#c05020", "io-short": "#5aa84f", "io-long": "#8a5ab5"}
-NOTES_MAX = 6  # label changes that are marked in a chart
+LANE_CHANGES_MAX = 6  # how many moves of a task function (handler) to another lane are marked in a chart
 LINEAR_UP_TO = 4  # the y-axis of the pools is logarithmic above this value
 SAMPLE_EVERY_S = 0.1
 TITLES = {"sleep": "the long ones sleep", "burn": "the long ones compute"}
@@ -41,7 +42,7 @@ TITLES = {"sleep": "the long ones sleep", "burn": "the long ones compute"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneSample:
-    """The numbers of queued tasks, running tasks and slots of one lane."""
+    """The load of one lane. `slots` is how many tasks it may run concurrently."""
 
     queued: int = 0
     running: int = 0
@@ -50,7 +51,11 @@ class LaneSample:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sample:
-    """A snapshot of `quorate lanes`. `at_s` is monotonic. `processes` counts by form, such as "process, long"."""
+    """The state of the node at the monotonic time `at_s`.
+
+    `processes` counts the worker processes by their *form*, which is how they run tasks: "process" (one at a time),
+    "threads" or "loop". Workers for long tasks are counted separately, as in "process, long".
+    """
 
     at_s: float
     processes: Mapping[str, int]
@@ -179,12 +184,12 @@ def _sample_times(run: Run) -> list[float]:
 
 
 def _add_time_axis(all_axes: Iterable[Any], run: Run) -> None:
-    """Add the shared time axis, and mark the times at which labels changed."""
+    """Add the shared time axis, and mark the times at which the node assigned a handler to a lane."""
     changes = [
         (at_s - run.began_s, f"{subject.removeprefix('handler ')} {decision.removeprefix('assign ')}")
         for at_s, subject, decision, _ in run.reasons
         if subject.startswith("handler") and decision.startswith("assign to ") and at_s >= run.began_s
-    ][:NOTES_MAX]
+    ][:LANE_CHANGES_MAX]
     for number, axes in enumerate(all_axes):
         for at, text in changes:
             axes.axvline(at, color="#888888", linewidth=0.7, linestyle="--")

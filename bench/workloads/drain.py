@@ -12,6 +12,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -45,6 +46,14 @@ class Backlog:
     handler: str = HANDLER
 
 
+class _Progress(NamedTuple):
+    """The number of executed tasks and the CPU time used, at the monotonic time `at_s`."""
+
+    at_s: float
+    executed: int
+    cpu_s: float
+
+
 def drain(kafka: str, directory: Path, backlog: Backlog) -> DrainResult:
     """Run the backlog on a new cluster and measure it. `directory` must be new."""
     with (
@@ -64,24 +73,25 @@ def fill_lane(running: RunningCluster, kafka: str, tasks: int, *, handler: str =
 
 def _measure_progress(client: Client, tasks: int, processes: list[psutil.Process]) -> DrainResult:
     """Poll one node until `tasks` tasks are executed, and measure from the first poll that shows progress."""
-    # `first` and `start` are baselines: (time, executed tasks, CPU seconds).
-    first: tuple[float, int, float] | None = None
-    seen, seen_at = 0, time.monotonic()
-    start = seen_at, 0, cpu_seconds(processes)  # used if a tiny backlog is finished between two polls
-    while seen < tasks:
+    first_progress: _Progress | None = None
+    executed, progressed_at = 0, time.monotonic()
+    before_polling = _Progress(progressed_at, 0, cpu_seconds(processes))
+    while executed < tasks:
         (view,) = client.nodes()
         now = time.monotonic()
-        if view.executed > seen:
-            seen, seen_at = view.executed, now
-            if first is None and seen < tasks:
-                first = now, seen, cpu_seconds(processes)
-        elif now - seen_at > STALL_TIMEOUT_S:
-            raise RuntimeError(f"no task ran for {STALL_TIMEOUT_S:g} s; {tasks - seen} were left")
+        if view.executed > executed:
+            executed, progressed_at = view.executed, now
+            if first_progress is None and executed < tasks:
+                first_progress = _Progress(now, executed, cpu_seconds(processes))
+        elif now - progressed_at > STALL_TIMEOUT_S:
+            raise RuntimeError(f"no task ran for {STALL_TIMEOUT_S:g} s; {tasks - executed} were left")
         time.sleep(POLL_INTERVAL_S)
-    at, before, cpu_s = first or start
+    # A tiny backlog can finish between two polls, so that no poll shows partial progress.
+    baseline = first_progress or before_polling
+    measured_tasks = executed - baseline.executed
     return DrainResult(
-        tasks_per_s=(seen - before) / (seen_at - at),
-        cpu_us_per_task=(cpu_seconds(processes) - cpu_s) * 1e6 / (seen - before),
+        tasks_per_s=measured_tasks / (progressed_at - baseline.at_s),
+        cpu_us_per_task=(cpu_seconds(processes) - baseline.cpu_s) * 1e6 / measured_tasks,
     )
 
 

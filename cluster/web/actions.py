@@ -1,10 +1,11 @@
-"""The actions of the web UI, which make the same client calls as the CLI, in the visitor's name.
+"""The operator actions of the web UI, such as cancelling tasks. They make the same client calls as the CLI.
 
-Each action takes a client, the request's parameters and the visitor's name, and yields messages for the browser. An
-action on many tasks reports its progress after each batch. It can be interrupted and started again: no task is retried
-twice.
+Each action is an async generator that takes a client, the request's parameters and `who`, the name of the logged-in
+user. It yields messages for the browser. An action on many tasks reports its progress after each batch. It can be
+interrupted and started again: no task is retried twice. Tasks are identified by integer *keys*.
 
-Tasks are identified by integer *keys*. In the functions that build actions, `outcome_text` completes the final message.
+`ACTIONS` lists the actions by name. Similar actions are built by one `_..._action` function, whose `outcome_text` is
+the wording for the final message, such as "discarded" in "3 discarded".
 """
 
 from __future__ import annotations
@@ -53,10 +54,13 @@ async def run_now(client: AsyncClient, params: Parameters, who: str) -> Messages
 
 
 def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
-    """Return the action that retries or discards dead tasks, which are selected by `names` or by a `filter`."""
+    """Return the action that retries or discards tasks in the dead-letter queue, depending on `verb`.
 
-    async def settle(client: AsyncClient, params: Parameters, who: str) -> Messages:
-        names = _texts(params, "names")  # each is a task key or a record's "PARTITION:OFFSET"
+    The request either lists the tasks in `names`, or selects them with a `filter`.
+    """
+
+    async def retry_or_discard(client: AsyncClient, params: Parameters, who: str) -> Messages:
+        names = _texts(params, "names")  # each is a task key, or the Kafka position "PARTITION:OFFSET"
         if names:
             chosen = DeadFilter(
                 keys=tuple(key_of(name) for name in names if ":" not in name),
@@ -73,12 +77,12 @@ def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, 
             new_keys += [task.new_key for task in page.tasks if task.new_key and not task.error]
             del new_keys[NEW_KEYS_SHOWN:]
             yield f"{count:,} {outcome_text}; {page.looked:,} of {page.total:,} records searched"
-        # A retry is a new task. Name the new tasks only if all of them fit.
+        # Each retry creates a new task. Their keys are shown only if there are at most `NEW_KEYS_SHOWN`.
         new_tasks = " as " + ", ".join(f"task {key}" for key in new_keys) if 0 < len(new_keys) == count else ""
         failures = "".join(f"; {occurrences:,} failed: {error}" for error, occurrences in errors.most_common(3))
         yield f"{count:,} {outcome_text}{new_tasks}{failures}"
 
-    return settle
+    return retry_or_discard
 
 
 def _doubt_action(decision: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:

@@ -33,7 +33,11 @@ QueryParams = Mapping[str, str]
 
 
 async def runs(client: AsyncClient, params: QueryParams) -> Json:
-    """Return recently finished runs, newest first, and the `cursor` at which to continue."""
+    """Return recently finished runs, newest first, and the `cursor` at which to continue.
+
+    In the result, "back_to_ms" is how far back the search reached. "left_out" counts the successful runs that were not
+    recorded individually, because of high throughput. "is_kept" is false if the cluster keeps no history.
+    """
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
     task_filter = TaskFilter(
         handler=params.get("handler", ""),
@@ -96,7 +100,10 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
 
 
 async def dead(client: AsyncClient, params: QueryParams) -> Json:
-    """Return the newest matching dead tasks among the `looked` of `total` records that were scanned in time."""
+    """Return the newest dead tasks that match the filter in `params`.
+
+    The search stops at a deadline. "looked" says how many of the dead-letter topic's "total" records it had scanned.
+    """
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
     # A min-heap of the newest tasks, by time of death. The middle element is a counter that breaks ties.
     heap: list[tuple[int, int, DeadView]] = []
@@ -104,9 +111,10 @@ async def dead(client: AsyncClient, params: QueryParams) -> Json:
     looked = total = 0
     async for page in client.dead(dead_filter(params), with_arguments=True):
         for view in page.tasks:
-            if (name := view.key or view.place) in seen:  # an unreadable record has only a position
+            # An unreadable record has no key, so it is identified by `place`, its partition and offset.
+            if (identity := view.key or view.place) in seen:
                 continue
-            seen.add(name)
+            seen.add(identity)
             (heappush if len(heap) < SHOWN_MAX else heappushpop)(heap, (view.died_ms, len(seen), view))
         looked, total = page.looked, page.total
         if time.monotonic() >= deadline:
@@ -137,7 +145,10 @@ async def unfinished(client: AsyncClient, params: QueryParams) -> Json:
 
 
 async def doubts(client: AsyncClient, params: QueryParams) -> Json:
-    """Return the oldest tasks in doubt, and the possible double effects."""
+    """Return the oldest tasks in doubt, and the overtaken runs.
+
+    A run is *overtaken* if it finished after another node had taken its task over, so the task may have run twice.
+    """
     found: list[DoubtView] = []
     total = 0
     async for page in client.doubts(with_tasks=True):
@@ -145,7 +156,7 @@ async def doubts(client: AsyncClient, params: QueryParams) -> Json:
         total = page.total
         if len(found) >= SHOWN_MAX:
             break
-    overtaken = await client.overtaken()  # runs that finished after their task had been taken over
+    overtaken = await client.overtaken()
     return {
         "tasks": [_doubt_json(view) for view in found[:SHOWN_MAX]],
         "total": total,

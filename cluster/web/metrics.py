@@ -56,9 +56,9 @@ CLUSTER = "Cluster-wide: every node reports the same value."
 class NodeMetrics:
     """The metrics of one node, which must have started before they are scraped."""
 
-    def __init__(self, answers: NodeApi) -> None:
+    def __init__(self, node: NodeApi) -> None:
         self._registry = CollectorRegistry()
-        self._registry.register(_NodeCollector(answers))
+        self._registry.register(_NodeCollector(node))
         ProcessCollector(registry=self._registry)
 
     def text(self, accept: str) -> tuple[bytes, str]:
@@ -68,10 +68,10 @@ class NodeMetrics:
 
 
 class _NodeCollector(Collector):
-    """Builds the metrics on each scrape from the status reports of `answers`, the local node."""
+    """Builds the metrics on each scrape from the status reports of the local node."""
 
-    def __init__(self, answers: NodeApi) -> None:
-        self._answers = answers
+    def __init__(self, node: NodeApi) -> None:
+        self._node = node
 
     def describe(self) -> list[Metric]:
         """Describe nothing, so that registering the collector cannot call `collect` while the node is starting."""
@@ -79,10 +79,10 @@ class _NodeCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         now_ms = int(time.time() * 1000)
-        yield from _node_metrics(self._answers.view())
-        yield from _lane_metrics(self._answers.lanes(with_reasons=False), now_ms)
-        yield from _queue_metrics(self._answers.queues(), now_ms)
-        yield from _run_metrics(self._answers.runs(after_ms=now_ms))
+        yield from _node_metrics(self._node.view())
+        yield from _lane_metrics(self._node.lanes(with_reasons=False), now_ms)
+        yield from _queue_metrics(self._node.queues(), now_ms)
+        yield from _run_metrics(self._node.runs(after_ms=now_ms))
 
 
 def _gauge(name: str, text: str, value: float, unit: str = "") -> Metric:

@@ -1,4 +1,4 @@
-"""The API calls that the web UI makes to the nodes, with the visitor's credentials.
+"""The gRPC calls that the web UI makes to the nodes, with the credentials of the *visitor*, its logged-in user.
 
 All nodes are queried concurrently with a timeout of two seconds, and those that do not respond are reported as such.
 Responses are cached briefly, because several parts of the page need the same ones.
@@ -43,26 +43,27 @@ class NodeResponse(Generic[Value]):
 
 
 class NodeCalls:
-    """Calls the nodes, from one event loop only. `answers` is the local node, which knows the others' addresses."""
+    """Calls the nodes, from one event loop only. `local_node` knows the addresses of the others."""
 
-    def __init__(self, settings: NodeSettings, answers: NodeApi) -> None:
-        self._settings, self._answers = settings, answers
+    def __init__(self, settings: NodeSettings, local_node: NodeApi) -> None:
+        self._settings, self._local_node = settings, local_node
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         self._tls_files = files
         self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
         # By token: a client, and the addresses with which it was created.
         self._clients: dict[str, tuple[Sequence[str], AsyncClient]] = {}
         self._machines: Sequence[MachineView] = ()
-        self._machines_until_s = 0.0  # the monotonic time of the next refresh
+        self._next_machines_refresh_s = 0.0  # the monotonic time of the next refresh
+        # By request: when its fetch started, and the asyncio task that performs it.
         self._cache: dict[tuple[Any, ...], tuple[float, asyncio.Task[Any]]] = {}
 
     async def local_view(self) -> NodeView:
         """Return the local node's report on itself and its peers."""
-        local: NodeView = await self._cached(("own",), lambda: asyncio.to_thread(self._answers.view))
+        local: NodeView = await self._cached(("own",), lambda: asyncio.to_thread(self._local_node.view))
         return local
 
     async def call_all(self, visitor: Visitor, call: str, /, **fields: Any) -> list[NodeResponse[Any]]:
-        """Make a call to every member. The local node's response comes first, then the others by name."""
+        """Make the named RPC to every node. The local node's response comes first, then the others by name."""
         responses: list[NodeResponse[Any]] = await self._cached(
             (visitor.token, call, *fields.items()), lambda: self._call_members(visitor, call, fields)
         )
@@ -88,8 +89,8 @@ class NodeCalls:
         They make each node query Kafka, so they are refreshed in the background, once a minute.
         """
         now = time.monotonic()
-        if now >= self._machines_until_s:
-            self._machines_until_s = now + MACHINES_EVERY_S
+        if now >= self._next_machines_refresh_s:
+            self._next_machines_refresh_s = now + MACHINES_EVERY_S
             self._machines_task = asyncio.create_task(self._refresh_machines(visitor))
         return self._machines
 

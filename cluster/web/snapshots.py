@@ -1,7 +1,8 @@
-"""Combines the nodes' responses into JSON data for the live parts of the web UI.
+"""Merges the reports of the individual nodes into the cluster-wide JSON that the web UI displays.
 
-A *lane* is one of four classes of tasks with similar cost, and a *label* is the lane that a node has measured for a
-handler. A *source* is a place from which handlers are loaded, such as a module or a plugin.
+Each public function builds the data of one live section of the page, and is named after that section. Its arguments are
+*views*: the dataclasses that nodes return from status calls. A `NodeResponse` wraps one node's view. If that node did
+not respond, its `value` is None and `why` has the reason.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def _member(response: NodeResponse[NodeView]) -> Json:
 
 
 def history(runs: Iterable[RunsView]) -> Json:
-    """Return the last hour's statistics across all nodes, with one column per metric."""
+    """Return the last hour's run statistics, summed over all nodes. Each list has one element per 20-second period."""
     periods: dict[int, Json] = {}
     for view in runs:
         for period in view.periods:
@@ -86,7 +87,9 @@ def history(runs: Iterable[RunsView]) -> Json:
 def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
     """Return the load of each lane, the longest-running tasks, the workers and recent scheduling decisions.
 
-    "beside" is the backlog outside the lanes, such as delayed tasks. "away" lists the nodes that did not respond.
+    A *lane* is one of four classes of tasks with similar cost, such as `cpu-short`. In the result, "reasons" has the
+    scheduling decisions, and "beside" the backlog outside the lanes, such as delayed tasks. "away" lists the nodes that
+    did not respond.
     """
     available = [response.value for response in views if response.value is not None]
     # Every node reports the cluster's backlog, so use the most recent report.
@@ -112,7 +115,10 @@ def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
 
 
 def _workers(view: LanesView) -> list[Json]:
-    """Group a node's workers by type and state, because there may be hundreds."""
+    """Group a node's worker processes (`runners`) by type and state, because there may be hundreds.
+
+    `form` is how a worker runs tasks: "process", "threads" or "loop". `is_long` says whether it runs long tasks.
+    """
     groups: dict[tuple[str, bool, str], list[RunnerView]] = {}
     for runner in view.runners:
         groups.setdefault((runner.form, runner.is_long, runner.state), []).append(runner)
@@ -133,16 +139,16 @@ def _workers(view: LanesView) -> list[Json]:
 
 def _lane(lane: str, views: Sequence[LanesView], backlog: BacklogView | None) -> Json:
     """Sum one lane's load across the nodes."""
-    parts = [(view.node, part) for view in views for part in view.lanes if part.lane == lane]
+    node_loads = [(view.node, load) for view in views for load in view.lanes if load.lane == lane]
     return {
         "lane": lane,
         "paused": backlog is not None and backlog.paused,
         "work_s": 0.0 if backlog is None else backlog.seconds,
-        "waiting": sum(part.waiting for _, part in parts),
-        "running": sum(part.running for _, part in parts),
-        "slots": sum(part.slots for _, part in parts),
-        "since_ms": min((part.waits_since_ms for _, part in parts if part.waits_since_ms), default=0),
-        "nodes": [{"node": node, **asdict(part)} for node, part in parts],
+        "waiting": sum(load.waiting for _, load in node_loads),
+        "running": sum(load.running for _, load in node_loads),
+        "slots": sum(load.slots for _, load in node_loads),
+        "since_ms": min((load.waits_since_ms for _, load in node_loads if load.waits_since_ms), default=0),
+        "nodes": [{"node": node, **asdict(load)} for node, load in node_loads],
     }
 
 
@@ -151,17 +157,27 @@ def handlers(
     labels: Sequence[LabelView],
     sources: Sequence[HandlersView],
     limits: LimitsView,
-    names: Mapping[str, str],
+    node_names: Mapping[str, str],
 ) -> Json:
-    """Return each handler's statistics, labels and limit, and the sources. `names` maps addresses to node names."""
-    parts: dict[str, list[HandlerRunsView]] = {}
+    """Return the statistics and settings of each handler (task function), and where the handlers were loaded from.
+
+    Args:
+        runs: Each node's counters per handler.
+        labels: The lane that each node has assigned to a handler after measuring it.
+        sources: Each node's list of the modules and plugins from which it loads handlers.
+        limits: The limits and pauses in effect. The `subject` of one that applies to a handler is "handler:NAME".
+        node_names: The name of each node, by address.
+    """
+    runs_by_handler: dict[str, list[HandlerRunsView]] = {}
     for view in runs:
         for handler_runs in view.handlers:
-            parts.setdefault(handler_runs.handler, []).append(handler_runs)
+            runs_by_handler.setdefault(handler_runs.handler, []).append(handler_runs)
     declared = {name for view in sources for source in view.sources for name in source.handlers}
-    learned: dict[str, list[Json]] = {}
+    labels_by_handler: dict[str, list[Json]] = {}
     for label in labels:
-        learned.setdefault(label.handler, []).append({**asdict(label), "node": names.get(label.node, label.node)})
+        labels_by_handler.setdefault(label.handler, []).append(
+            {**asdict(label), "node": node_names.get(label.node, label.node)}
+        )
     paused = {
         change.subject.removeprefix("handler:") for change in limits.paused if change.subject.startswith("handler:")
     }
@@ -169,16 +185,17 @@ def handlers(
     return {
         "handlers": [
             {
-                **_sums(parts.get(name, ())),
+                **_handler_totals(runs_by_handler.get(name, ())),
                 "handler": name,
                 "is_there": name in declared,
                 "paused": name in paused,
                 "limit": concurrency_limits.get(name),
-                "labels": learned.get(name, ()),
+                "labels": labels_by_handler.get(name, ()),
             }
-            for name in sorted(declared | parts.keys())
+            for name in sorted(declared | runs_by_handler.keys())
         ],
-        # Tasks without a handler, and renames, are cluster-wide, so any node's report will do.
+        # "waiting" lists the queued tasks whose handler no node has. Like the renames of handlers, it is cluster-wide,
+        # so any node's report will do.
         "waiting": [asdict(one) for one in (sources[0].waiting if sources else ())],
         "renames": [asdict(one) for one in (sources[0].renames if sources else ())],
         "sources": _sources(sources),
@@ -197,15 +214,15 @@ def _sources(views: Sequence[HandlersView]) -> list[Json]:
     ]
 
 
-def _sums(parts: Sequence[HandlerRunsView]) -> Json:
+def _handler_totals(node_reports: Sequence[HandlerRunsView]) -> Json:
     """Add up one handler's counters and histograms from all nodes."""
     runs, waits = Histogram(), Histogram()
-    for part in parts:
-        runs.include(Histogram(part.run_counts, part.run_sum_s))
-        waits.include(Histogram(part.wait_counts, part.wait_sum_s))
+    for report in node_reports:
+        runs.include(Histogram(report.run_counts, report.run_sum_s))
+        waits.include(Histogram(report.wait_counts, report.wait_sum_s))
     counted = ("submitted", "started", "done", "failed", "retried", "dead")
     return {
-        **{name: sum(getattr(part, name) for part in parts) for name in counted},
+        **{name: sum(getattr(report, name) for report in node_reports) for name in counted},
         "run_counts": runs.counts,
         "run_p50_s": runs.quantile_s(0.5),
         "run_p95_s": runs.quantile_s(0.95),
