@@ -62,7 +62,7 @@ class _TaskClass:
 
     def __set__(self, app: Celery, task_type: type[BaseTask]) -> None:
         app.task_cls = task_type
-        for rebuild in app._rebuilds.values():  # Celery creates tasks lazily, so earlier ones get the class too
+        for rebuild in app._rebuild_by_name.values():  # Celery creates tasks lazily, so earlier ones get the class too
             rebuild()
 
 
@@ -103,13 +103,13 @@ class Celery:
         self.on_after_configure, self.on_after_finalize = ApplicationSignal(), ApplicationSignal()
         self.control, self.loader = Control(self), Loader(self.load_tasks)
         # Set once loading has finished, if the schedules are kept in django-celery-beat.
-        self._database: django_beat.DatabaseSchedules | None = None
+        self._database_schedules: django_beat.DatabaseSchedules | None = None
         # By task name, a function that creates the task again after `app.Task` was replaced.
-        self._rebuilds: dict[str, Callable[[], None]] = {}
+        self._rebuild_by_name: dict[str, Callable[[], None]] = {}
         # The arguments of `autodiscover_tasks` calls whose modules have not been imported yet.
-        self._related: list[tuple[discovery.Packages, str | None]] = []
+        self._pending_discoveries: list[tuple[discovery.Packages, str | None]] = []
         # The entries from `add_periodic_task`, by name.
-        self._periodic: dict[str, Entry] = {}
+        self._periodic_entries: dict[str, Entry] = {}
         self._conf = Settings(self._on_settings_changed, warn_once)
         self._conf.set_namespace(namespace)
         explicit = {"broker_url": broker, "result_backend": backend, "include": include}
@@ -190,7 +190,7 @@ class Celery:
                 initialize(task, task_class(self.Task, self, name, function, task_options), function)
                 self._register(task)
 
-        self._rebuilds[name] = rebuild
+        self._rebuild_by_name[name] = rebuild
         return self._register(task)
 
     def register_task(self, task: BaseTask | type[BaseTask]) -> BaseTask:
@@ -198,7 +198,7 @@ class Celery:
         instance = task() if isinstance(task, type) else task
         instance.app = self
         instance.name = instance.name or f"{type(instance).__module__}.{type(instance).__name__}"
-        self._rebuilds.pop(instance.name, None)
+        self._rebuild_by_name.pop(instance.name, None)
         return self._register(instance)
 
     def _register(self, task: BaseTask) -> BaseTask:
@@ -222,7 +222,7 @@ class Celery:
 
         With `force=True` the modules are also imported now.
         """
-        self._related.append((packages, related_name))
+        self._pending_discoveries.append((packages, related_name))
         if force:
             self.load_tasks()
 
@@ -231,16 +231,16 @@ class Celery:
         django_site.set_up()
         for modules in (self.conf.include, self.conf.imports):
             discovery.import_related(modules or (), None)
-        while self._related:
-            discovery.import_related(*self._related.pop(0))
+        while self._pending_discoveries:
+            discovery.import_related(*self._pending_discoveries.pop(0))
 
-    def _load_everything(self) -> None:
+    def _finish_loading(self) -> None:
         """Finish loading. Unlike `load_tasks`, this must not run while Django is starting."""
         self.load_tasks()
         django_site.run_checks()
         alias.warn_of_foreign_tasks()
-        if self._database is None and self.main and django_beat.is_used(self):
-            self._database = django_beat.DatabaseSchedules(self, self.main)
+        if self._database_schedules is None and self.main and django_beat.is_used(self):
+            self._database_schedules = django_beat.DatabaseSchedules(self, self.main)
 
     def send_task(
         self, name: str, args: Sequence[Any] | None = None, kwargs: Mapping[str, Any] | None = None, **options: Any
@@ -275,7 +275,7 @@ class Celery:
             kwargs=call.kwargs,
             options=call.options,
         )
-        self._periodic[entry.name] = entry
+        self._periodic_entries[entry.name] = entry
         return entry.name
 
     def sync_schedules(self) -> ScheduleChanges:
@@ -289,19 +289,21 @@ class Celery:
                 process lacks the import alias.
         """
         prefix = prefix_of(self.main)
-        self._load_everything()
+        self._finish_loading()
         periodic = self._collect_periodic_tasks()  # first, because a receiver may also change `beat_schedule`
         configured = {name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()}
         entries = configured | periodic
         desired = [self._schedule(entry, prefix) for entry in entries.values()]
         schedules = self.client.schedules
         existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
-        if (database := self._database) is not None:
+        if (database := self._database_schedules) is not None:
             database.store(entries.values(), str(self.timezone))
             # Only the task that copies the rows is scheduled here. That task manages the schedules of the rows.
             desired = [database.sync_schedule]
             existing = [name for name in existing if not name.startswith(database.prefix)]
-        elif django_beat.is_configured(self) and any(name.startswith(prefix + django_beat.ROWS) for name in existing):
+        elif django_beat.is_configured(self) and any(
+            name.startswith(prefix + django_beat.ROW_PREFIX) for name in existing
+        ):
             raise Refused(f"the schedules from the database would be removed, because {django_beat.NEEDS_ALIAS}")
         removed = sorted(set(existing) - {schedule.name for schedule in desired})
         # `add_made` stores the schedule, and returns whether it was new or different.
@@ -312,13 +314,13 @@ class Celery:
 
     def _collect_periodic_tasks(self) -> dict[str, Entry]:
         """Return the entries from `add_periodic_task`. Those of signal receivers are not kept for the next call."""
-        added_directly = dict(self._periodic)
+        added_directly = dict(self._periodic_entries)
         try:
             self.on_after_configure.send(self)
             self.on_after_finalize.send(self)
-            return self._periodic
+            return self._periodic_entries
         finally:
-            self._periodic = added_directly
+            self._periodic_entries = added_directly
 
     def _schedule(self, entry: Entry, prefix: str) -> Schedule:
         """Translate an entry into a Quorate schedule, with a warning for each part that has no effect."""
@@ -380,7 +382,7 @@ class Loader(NamedTuple):
 def load_applications() -> None:
     """Import the task modules of all applications when a worker starts, including applications that they create."""
     for app in applications:
-        app._load_everything()
+        app._finish_loading()
 
 
 @on_worker_start

@@ -33,7 +33,7 @@ from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted
 from quorate.executor import Context
 
-NO_KEYS_FOR_S = 5.0  # after a failed key reservation, transactions skip reserving for this long
+SKIP_RESERVING_S = 5.0  # after a failed key reservation, transactions skip reserving for this long
 REFUSED_MAX = 1000  # rows that `Outbox.refused` returns
 
 _log = logging.getLogger(__name__)
@@ -69,7 +69,7 @@ class Outbox:
             raise Refused(f"Outbox(client) takes a `Client`, even in an asyncio program; got {client!r}")
         self._client = client
         self._table = OutboxTable(table)
-        self._without_keys_until = 0.0
+        self._skip_reserving_until = 0.0
 
     @overload
     def submit(
@@ -205,7 +205,7 @@ class Outbox:
         Returns:
             The rows, each with the reason in `error`.
         """
-        rows = database_of(connection).execute(self._table.refused, {"count": REFUSED_MAX})
+        rows = database_of(connection).execute(self._table.select_refused, {"count": REFUSED_MAX})
         return [row_of(row) for row in rows]
 
     def retry(self, connection: Any, ids: Iterable[str]) -> None:
@@ -217,7 +217,7 @@ class Outbox:
         """
         updates = [{"id": row_id, "try_ms": 0, "refusals": 0, "error": None} for row_id in ids]
         if updates:
-            database_of(connection).execute(self._table.postpone, updates)
+            database_of(connection).execute(self._table.reschedule, updates)
 
     def discard(self, connection: Any, ids: Iterable[str]) -> None:
         """Delete tasks from the outbox. The caller must commit. A task that a relay is submitting may still run.
@@ -244,7 +244,7 @@ class Outbox:
         database = database_of(connection)
         # Tasks that share an order key run in the order of their row IDs, so new IDs must follow the newest one.
         is_ordered = any(task.order_key for task in tasks)
-        newest_id = (database.execute(self._table.newest, {})[0][0] or "") if is_ordered else ""
+        newest_id = (database.execute(self._table.select_newest_id, {})[0][0] or "") if is_ordered else ""
         # Validate all tasks before anything is written.
         rows = [
             row_values(task, now_ms=now_ms, index=index, random_bits=random_bits, after=newest_id)
@@ -267,12 +267,12 @@ class Outbox:
 
         The client reserves keys in blocks, so at most one submit in 64 waits for the cluster.
         """
-        if rows and time.monotonic() < self._without_keys_until:
+        if rows and time.monotonic() < self._skip_reserving_until:
             return False
         try:
             keys = self._client.reserve(len(rows), KEYS_S)  # bounds the delay of the caller's transaction
         except QuorateError as error:
-            self._without_keys_until = time.monotonic() + NO_KEYS_FOR_S
+            self._skip_reserving_until = time.monotonic() + SKIP_RESERVING_S
             _log.warning(
                 "outbox: cannot reserve keys, so tasks are written without a key and the relay will assign one: %s",
                 error,

@@ -1,12 +1,16 @@
 """The outbox table: its SQL, the conversion between tasks and rows, and the retry policy.
 
-A row is written in the application's transaction. A *relay* (`relay.py`) submits its task, and deletes the row once the
-cluster has stored the task. The task's key (its ID) is saved before the submit, so if the relay dies before the delete,
-the repeated submit is the same task. Times are wall-clock times and are fixed when the row is written, so a delay
-counts from then, however late the relay runs.
+An application writes a task as a row of this table, in its own transaction. A *relay* (`relay.py`) later submits the
+task, and deletes the row once the cluster has stored it. The task's key (its ID) is saved in the row before the submit,
+so if the relay dies before the delete, the repeated submit is the same task.
 
-`try_ms` is when a relay may take the row: 0 means immediately, and NULL means that the cluster has refused the task too
-often. The index on `try_ms` keeps such rows from slowing down the others.
+A task's delay and expiry are stored as wall-clock times. They therefore count from when the row was written, however
+late the relay runs.
+
+The column `try_ms` is the earliest time at which a relay may submit the row. 0 means immediately, and NULL means that
+the relay has given up. The index on `try_ms` keeps such rows from slowing down the others.
+
+Tasks that share an *order key* must be submitted in the order in which they were written. Row IDs sort in that order.
 """
 
 from __future__ import annotations
@@ -36,22 +40,24 @@ RETRY_MS = 1000  # retry delay while the cluster is unavailable; other rows go f
 REFUSALS_MAX = 11
 NEWER_FORMAT_RETRY_MS = 60_000  # retry delay for rows from a newer version, which need a newer relay
 
-LOCKED = " FOR UPDATE SKIP LOCKED"  # appended to `select_sizes` and `select_due` if the database has row locks
+ROW_LOCK_CLAUSE = " FOR UPDATE SKIP LOCKED"  # appended to `select_sizes` and `select_due` if the database has row locks
 
-ORDER_KEY_PATTERN = '%"order_key":%'  # for `OutboxTable.ordered`: matches the options of tasks with an order key
+ORDER_KEY_PATTERN = '%"order_key":%'  # for `select_with_order_key`: matches options that have an order key
 
-# These options are stored as the absolute times `at_ms` and `expires_ms`. Others are stored only if not at default.
-_TIMES = ("delay_s", "at_ms", "expires_s")
-_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIMES}
-_EXTRAS = {"at_ms", "unsure", "trace", "metadata"}  # the other fields of `NewTask` that are stored among the options
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
+# The column `options` is a JSON object. The time options are stored in it as the absolute times `at_ms` and
+# `expires_ms`. Every other option is stored only if it differs from its default.
+_TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
+_OPTION_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIME_OPTIONS}
+# The other fields of `NewTask` that are stored in `options`.
+_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata"}
+_TABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 
 
 class OutboxTable:
     """The SQL statements for one table, with named parameters. They work in both SQLite and PostgreSQL."""
 
     def __init__(self, name: str = TABLE) -> None:
-        if not _NAME.match(name):
+        if not _TABLE_NAME.match(name):
             raise SettingsError(f"{name!r} is not a valid table name: use letters, digits and underscores")
         self.name = name
         self.create = (
@@ -76,15 +82,15 @@ class OutboxTable:
         columns = ", ".join(_COLUMNS)
         due = f"FROM {name} WHERE try_ms <= :now_ms ORDER BY try_ms, id LIMIT :count"
         self.select_sizes, self.select_due = f"SELECT LENGTH(arguments) {due}", f"SELECT {columns} {due}"
-        self.newest = f"SELECT MAX(id) FROM {name}"
-        self.ordered = (
+        self.select_newest_id = f"SELECT MAX(id) FROM {name}"
+        self.select_with_order_key = (
             f"SELECT id, options, try_ms FROM {name} WHERE id > :after AND id < :before AND options LIKE :pattern "
             "ORDER BY id LIMIT :count"
         )
         self.assign_key = f"UPDATE {name} SET task_key = :task_key WHERE id = :id AND task_key IS NULL"
-        self.postpone = f"UPDATE {name} SET try_ms = :try_ms, refusals = :refusals, error = :error WHERE id = :id"
+        self.reschedule = f"UPDATE {name} SET try_ms = :try_ms, refusals = :refusals, error = :error WHERE id = :id"
         self.delete = f"DELETE FROM {name} WHERE id = :id"
-        self.refused = f"SELECT {columns} FROM {name} WHERE refusals > 0 ORDER BY id LIMIT :count"
+        self.select_refused = f"SELECT {columns} FROM {name} WHERE refusals > 0 ORDER BY id LIMIT :count"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,7 +126,7 @@ _COLUMNS = tuple(OutboxRow.__dataclass_fields__)
 
 
 def row_of(values: Sequence[Any]) -> OutboxRow:
-    """Convert a result row of `select_due` or `refused`. Some drivers return bytes as a memoryview."""
+    """Convert a result row of `select_due` or `select_refused`. Some drivers return bytes as a memoryview."""
     named = dict(zip(_COLUMNS, values, strict=True))
     return OutboxRow(**named | {"arguments": bytes(named["arguments"])})
 
@@ -141,16 +147,20 @@ class RowUpdate(NamedTuple):
 def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, after: str = "") -> dict[str, Any]:
     """Return the parameters of `OutboxTable.insert`.
 
-    The row's ID consists of the time, `index` (the task's position in its call) and `random_bits` (48 bits, drawn once
-    per call). It sorts after the ID `after`, even if a machine with a faster clock wrote that. Raises `Refused` for
-    errors that can be detected without a node, while the caller can still handle them.
+    The row's ID consists of the time, `index` (the task's position among those written together) and `random_bits`
+    (48 bits that those tasks share). `after` is the ID of an existing row. The new ID sorts after it, even if a machine
+    with a faster clock wrote that row.
+
+    Raises `Refused` for errors that can be detected without a node, while the application can still handle them.
     """
     if task.priority not in PRIORITIES:
         raise Refused(f"priority {task.priority!r}: use one of {', '.join(PRIORITIES)}")
     if reason := why_not_ordered(task):
         raise Refused(reason)
     due_ms, expires_ms = times_of(task, now_ms)
-    options = {name: getattr(task, name) for name, default in _DEFAULTS.items() if getattr(task, name) != default}
+    options = {
+        name: getattr(task, name) for name, default in _OPTION_DEFAULTS.items() if getattr(task, name) != default
+    }
     if task.unsure:
         options["unsure"] = task.unsure
     if task.trace:
@@ -181,7 +191,7 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
     if options is None:
         return RowUpdate(None, row.refusals + 1, f"the options of this row cannot be read: {row.options[:80]!r}")
     expires_ms = options.pop("expires_ms", 0)
-    if row.format > FORMAT or options.keys() - _DEFAULTS.keys() - _EXTRAS:
+    if row.format > FORMAT or options.keys() - _OPTION_DEFAULTS.keys() - _OTHER_FIELDS:
         return RowUpdate(
             int(now_ms) + NEWER_FORMAT_RETRY_MS, row.refusals, "written by a newer version: upgrade the relay"
         )

@@ -23,9 +23,9 @@ from typing import Any
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import Database, database_of, describe_error
 from quorate.cluster.outbox.outbox_table import (
-    LOCKED,
     ORDER_KEY_PATTERN,
     RETRY_MS,
+    ROW_LOCK_CLAUSE,
     OutboxRow,
     OutboxTable,
     RowUpdate,
@@ -128,10 +128,10 @@ class Relay:
 
     def _round(self, database: Database) -> float:
         """Submit one batch of rows, and return the seconds to wait before the next round."""
-        rows = self._take(database)
+        rows = self._due_rows(database)
         if without_key := [row for row in rows if row.task_key is None]:
             self._assign_keys(database, without_key)  # its commit releases the row locks
-            rows = [row for row in self._take(database) if row.task_key is not None]
+            rows = [row for row in self._due_rows(database) if row.task_key is not None]
         if not rows:
             database.rollback()
             return POLL_S
@@ -143,15 +143,15 @@ class Relay:
         database.commit()
         return 0.0 if deletions else POLL_S
 
-    def _take(self, database: Database) -> list[OutboxRow]:
+    def _due_rows(self, database: Database) -> list[OutboxRow]:
         """Return the next rows that are due, as many as fit in a round. In PostgreSQL they are now locked."""
-        locked = "" if database.is_sqlite else LOCKED
+        lock_clause = "" if database.is_sqlite else ROW_LOCK_CLAUSE
         now_ms = int(time.time() * 1000)
-        lengths = database.execute(self._table.select_sizes + locked, {"now_ms": now_ms, "count": ROWS_MAX})
+        lengths = database.execute(self._table.select_sizes + lock_clause, {"now_ms": now_ms, "count": ROWS_MAX})
         if not lengths:
             return []
         count = rows_that_fit([length for (length,) in lengths])
-        found = database.execute(self._table.select_due + locked, {"now_ms": now_ms, "count": count})
+        found = database.execute(self._table.select_due + lock_clause, {"now_ms": now_ms, "count": count})
         if database.is_sqlite:
             database.rollback()  # do not block the application during the call to the cluster
         return [row_of(values) for values in found]
@@ -179,7 +179,7 @@ class Relay:
         updates = {row.id: task for row, task in converted if isinstance(task, RowUpdate)}
         # Postpone the rows that would overtake an earlier row with the same order key that is not in this batch.
         if ordered := {row.id: row for row, task in converted if isinstance(task, NewTask) and task.order_key}:
-            updates |= postponed(ordered, self._ordered_before(database, max(ordered)), int(now_ms))
+            updates |= postponed(ordered, self._rows_with_order_key(database, max(ordered)), int(now_ms))
             if database.is_sqlite:
                 database.rollback()
         tasks = [(row, task) for row, task in converted if isinstance(task, NewTask) and row.id not in updates]
@@ -190,10 +190,10 @@ class Relay:
         self._log_failures(rows, updates, answers)
         return updates
 
-    def _ordered_before(self, database: Database, before: str) -> Iterator[OrderedRow]:
+    def _rows_with_order_key(self, database: Database, before: str) -> Iterator[OrderedRow]:
         """Yield the rows that have an order key and an ID below `before`, in order of ID."""
         values = {"after": "", "before": before, "pattern": ORDER_KEY_PATTERN, "count": ROWS_MAX}
-        while page := database.execute(self._table.ordered, values):
+        while page := database.execute(self._table.select_with_order_key, values):
             yield from page
             values["after"] = page[-1][0]  # the last row's ID
 
@@ -225,7 +225,7 @@ class Relay:
     def _postpone(self, database: Database, updates: dict[str, RowUpdate]) -> None:
         if updates:
             database.execute(
-                self._table.postpone, [{"id": row_id} | update._asdict() for row_id, update in updates.items()]
+                self._table.reschedule, [{"id": row_id} | update._asdict() for row_id, update in updates.items()]
             )
 
     def _log_failures(

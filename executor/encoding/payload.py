@@ -1,15 +1,17 @@
 """Encodes arguments and results as msgpack with extension types. Decoding never runs code from the data.
 
 The supported types are None, bool, int (64 bits), float, str, bytes, list, tuple (decoded as a list), dict with str or
-int keys, aware datetime (`time_zones.py` keeps its zone), date, Decimal and UUID, and values that equal one of these.
-`plain_values.py` converts more types in return values, and `typed_values/` in arguments that contain a dataclass or a
-pydantic model. Any other type raises a PayloadError that names the type and its path within the value.
+int keys, aware datetime, date, Decimal and UUID, and values that equal one of these. Return values may also have a few
+other types, which `plain_values.py` converts. Any other type raises a PayloadError that says where in the value it is.
+
+An argument may also contain a *model*: a dataclass or pydantic instance. A model is sent as a plain map, and the worker
+rebuilds it from the handler's annotation. An argument that contained a model is called *typed*.
+
+Two things travel outside the msgpack data, in an optional prefix that starts with `MARKER`: the name of each datetime's
+time zone, and the positions or names of the typed arguments. `time_zones.py` encodes this prefix. Its functions, such
+as `split_zones` and `join_zones`, are named after the zones but handle the whole prefix.
 
 A handler whose return value cannot be encoded has still had its effect, so `encode_lost` provides a placeholder.
-
-An argument is *typed* if it contained a dataclass or pydantic model, which is sent as a plain map. The payload lists
-these arguments by position or name, so that the worker can rebuild them. That list and the time zone names form an
-optional prefix, which starts with `MARKER` and is called `zones` in the code.
 """
 
 from __future__ import annotations
@@ -38,11 +40,11 @@ from quorate.executor.typed_values.flattening import contains_model, flatten
 
 PAYLOAD_BYTES_MAX = 900_000
 DEPTH_MAX = 100
-READ_WHOLE_BYTES = 1000  # above this size, skipping values is faster than decoding them
+READ_WHOLE_BYTES = 1000  # `call_shape` decodes arguments up to this size; above it, skipping values is faster
 _EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
-WHY_CHARS_MAX = 500
-_EXT_HEADS = {0xC7, 0xC8, 0xC9, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8}  # first bytes of an extension type
-_STR = frozenset({str})
+WHY_CHARS_MAX = 500  # of the reason in an `encode_lost` placeholder
+_EXT_FIRST_BYTES = {0xC7, 0xC8, 0xC9, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8}  # a msgpack extension starts with one
+_ONLY_STR = frozenset({str})
 _PLAIN = frozenset({type(None), bool, float, bytes})
 
 
@@ -137,9 +139,9 @@ def _decode(data: bytes) -> tuple[Any, Collection[int | str]]:
     try:
         if data[:1] != MARKER:
             return msgpack.unpackb(data, ext_hook=_from_ext, strict_map_key=False), ()
-        data, zones = split_zones(data)
-        names, typed = decode_zones(zones)
-        return msgpack.unpackb(data, ext_hook=partial(_from_ext_with_zone, names), strict_map_key=False), typed
+        data, prefix = split_zones(data)
+        zones, typed = decode_zones(prefix)
+        return msgpack.unpackb(data, ext_hook=partial(_from_ext_with_zone, zones), strict_map_key=False), typed
     except PayloadError:
         raise
     except (ValueError, TypeError, ArithmeticError, RecursionError, msgpack.UnpackException) as error:
@@ -199,7 +201,7 @@ def decode_value(data: bytes) -> Any:
 
 def lost_value(data: bytes) -> str | None:
     """Return the reason that was passed to `encode_lost`, or `None` if `data` is an ordinary value."""
-    if not data or data[0] not in _EXT_HEADS:
+    if not data or data[0] not in _EXT_FIRST_BYTES:
         return None
     try:
         _decode(data)
@@ -244,8 +246,8 @@ def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> by
         return flatten(value)
 
     names: Any = equal_value(dict.fromkeys(kwargs))  # a name may be a subclass of str
-    named = {name: plain(name, one) for name, one in zip(names, kwargs.values(), strict=True)}
-    call = [[plain(at, one) for at, one in enumerate(args)], named]
+    named = {name: plain(name, value) for name, value in zip(names, kwargs.values(), strict=True)}
+    call = [[plain(position, value) for position, value in enumerate(args)], named]
     _check_types(call, "arguments", 0)
     return _encode(call, "arguments", typed)
 
@@ -281,7 +283,7 @@ def decode_call(data: bytes) -> tuple[list[Any], dict[str, Any], Collection[int 
     # A `match` statement would cost 2 us, and this code runs for every task.
     if type(value) is list and len(value) == 2:
         args, kwargs = value
-        if type(args) is list and type(kwargs) is dict and (not kwargs or {type(name) for name in kwargs} == _STR):
+        if type(args) is list and type(kwargs) is dict and (not kwargs or {type(name) for name in kwargs} == _ONLY_STR):
             return args, kwargs, typed
     raise PayloadError("the bytes are not encoded arguments; create them with encode_arguments(args, kwargs)")
 
@@ -306,7 +308,7 @@ def call_shape(arguments: bytes) -> CallShape | None:
         return _long_call_shape(arguments)
     try:
         args, kwargs = msgpack.unpackb(arguments, strict_map_key=False)
-        is_call = type(args) is list and type(kwargs) is dict and _STR.issuperset(map(type, kwargs))
+        is_call = type(args) is list and type(kwargs) is dict and _ONLY_STR.issuperset(map(type, kwargs))
         return CallShape(len(args), tuple(kwargs)) if is_call else None
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
         return None
@@ -326,7 +328,7 @@ def _long_call_shape(arguments: bytes) -> CallShape | None:
         for _ in range(reader.read_map_header()):
             names.append(reader.unpack())
             reader.skip()
-        is_call = reader.tell() == len(arguments) and _STR.issuperset(map(type, names))
+        is_call = reader.tell() == len(arguments) and _ONLY_STR.issuperset(map(type, names))
         return CallShape(positional, tuple(names)) if is_call else None
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
         return None

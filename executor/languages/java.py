@@ -35,7 +35,8 @@ OPTIONS = (
     "-XX:+ErrorFileToStderr",  # crash reports go to the node's log instead of a file
     "-XX:-CreateCoredumpOnCrash",
 )
-RESULT, PRINTED, FAILED = range(3)  # the first byte of a run's response; see Seat.java
+# The first byte of Java's response to a run: a result alone, a result with printed output, or a failure.
+RESULT, PRINTED, FAILED = range(3)
 
 
 def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, RegisteredHandler]:
@@ -47,7 +48,7 @@ def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, 
     threads = JavaThreads(jpype)
     found: dict[str, RegisteredHandler] = {}
     for path in jars:
-        for declaration, call in _handlers(jpype, path):
+        for declaration, java_handler in _handlers(jpype, path):
             name = declaration.name
             if name in found:
                 raise HandlerLoadError(
@@ -55,12 +56,12 @@ def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, 
                 )
             found[name] = RegisteredHandler(
                 declaration=declaration,
-                function=threads.wrap(call, is_check=False),
+                function=threads.wrap(java_handler, is_check=False),
                 signature=None,
                 wants_context=True,
                 foreign=ForeignCalls(
                     interrupt=threads.interrupt,
-                    check=None if declaration.check is None else threads.wrap(call, is_check=True),
+                    check=None if declaration.check is None else threads.wrap(java_handler, is_check=True),
                 ),
             )
     return found
@@ -115,15 +116,15 @@ def _handlers(jpype: Any, path: str) -> list[tuple[Handler, Any]]:
 class JavaThread:
     """The state of one thread that runs Java handlers.
 
-    `call` and `stop` are methods of the Java object (`Seat.java`) that runs handlers on this thread. `run` is the
-    number of the latest run, and `task` is its task.
+    Each thread has a Java object of the class `Seat`, which runs handlers on it. `run_handler` and `stop` are that
+    object's methods. `run_number` counts the thread's runs, and `task` is the task of the latest run.
     """
 
-    __slots__ = ("call", "run", "stop", "task")
+    __slots__ = ("run_handler", "run_number", "stop", "task")
 
-    def __init__(self, java: Any) -> None:
-        self.call, self.stop = java.run, java.stop
-        self.run = 0
+    def __init__(self, seat: Any) -> None:
+        self.run_handler, self.stop = seat.run, seat.stop
+        self.run_number = 0
         self.task: ForeignTask | None = None
 
 
@@ -134,21 +135,21 @@ class JavaThreads:
         self._thread_local = threading.local()
         self._by_ident: dict[int, JavaThread] = {}
         self._seat_class = jpype.JClass("io.quorate.runner.Seat")
-        self._reports = jpype.JProxy("io.quorate.runner.Seat$Reports", inst=self)
+        self._progress_proxy = jpype.JProxy("io.quorate.runner.Seat$Reports", inst=self)
 
-    def wrap(self, call: Any, *, is_check: bool) -> ForeignFunction:
+    def wrap(self, java_handler: Any, *, is_check: bool) -> ForeignFunction:
         """Return a function that calls the handler, or its check if `is_check` is set."""
         thread_local, attach = self._thread_local, self._attach
 
         def run(arguments: bytes, task: ForeignTask) -> Encoded | None:
             thread: JavaThread = getattr(thread_local, "thread", None) or attach()
             thread.task = task
-            thread.run = number = thread.run + 1
+            thread.run_number = number = thread.run_number + 1
             if task.is_cancelled():  # the interrupt arrived before this run had a number
                 raise ForeignError("the task was interrupted before the handler started")
             fields = task.fields  # a tuple in the field order of `Task`
             key, attempt, kind = fields[1], fields[2], fields[5]
-            response = thread.call(call, number, arguments, key, attempt, kind, is_check, task.trace)
+            response = thread.run_handler(java_handler, number, arguments, key, attempt, kind, is_check, task.trace)
             return None if response is None else _result(bytes(response))
 
         return run
@@ -157,18 +158,18 @@ class JavaThreads:
         """Interrupt the thread's current run. The run number keeps the interrupt from reaching any other run."""
         thread = self._by_ident.get(ident)
         if thread is not None:
-            thread.stop(thread.run)
+            thread.stop(thread.run_number)
 
-    def progress(self, ident: int, run: int, done: float, total: float, note: object) -> None:
+    def progress(self, ident: int, run_number: int, done: float, total: float, note: object) -> None:
         """Forward a progress report from Java, unless its run is no longer the thread's latest."""
         thread = self._by_ident[int(ident)]
-        if thread.task is not None and thread.run == int(run):
+        if thread.task is not None and thread.run_number == int(run_number):
             thread.task.progress(float(done), None if math.isnan(total) else float(total), str(note))
 
     def _attach(self) -> JavaThread:
         """Create the `JavaThread` of the current thread."""
         ident = threading.get_ident()
-        thread = JavaThread(self._seat_class(ident, self._reports))
+        thread = JavaThread(self._seat_class(ident, self._progress_proxy))
         self._thread_local.thread = self._by_ident[ident] = thread
         return thread
 

@@ -16,16 +16,20 @@ _UNLIMITED_BYTES = 1 << 62  # cgroup v1 reports "no limit" as a number above thi
 
 
 @dataclass(frozen=True, slots=True)
-class _Files:
-    """The file names of one cgroup version. `cached` is the `memory.stat` field for reclaimable file pages."""
+class _MemoryFiles:
+    """The names of the files that hold the memory limits and usage in one cgroup version.
+
+    `cached` is not a file, but the field of `memory.stat` that counts reclaimable file pages.
+    """
 
     limits: tuple[str, ...]
     used: str
     cached: str
 
 
-_V1 = _Files(("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file")
-_V2 = _Files(("memory.max", "memory.high"), "memory.current", "inactive_file")  # above `high`, the group is throttled
+_V1 = _MemoryFiles(("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file")
+# Above `memory.high`, the group is throttled.
+_V2 = _MemoryFiles(("memory.max", "memory.high"), "memory.current", "inactive_file")
 
 
 class ControlGroups:
@@ -41,53 +45,57 @@ class ControlGroups:
             mounts = (proc / "mountinfo").read_text().splitlines()
         except OSError:
             groups = mounts = []
-        # Map each controller to this process's group. A line is "ID:CONTROLLERS:PATH", and v2's controller is "".
-        paths = {name: path for _, names, path in (line.split(":", 2) for line in groups) for name in names.split(",")}
-        # Each list holds the directories (*levels*) of this process's group and its parents, innermost first.
-        self._unified: list[Path] = []  # v2
-        self._memory: list[tuple[Path, _Files]] = []  # both versions
-        self._cpu: list[Path] = []  # v1
+        # Each line is "ID:CONTROLLERS:PATH", where PATH is this process's group. In v2, CONTROLLERS is empty, so the
+        # name "" stands for v2 here and in `_parse_mount`.
+        group_by_controller = {
+            name: path for _, names, path in (line.split(":", 2) for line in groups) for name in names.split(",")
+        }
+        # Each list holds the directories of this process's group and its parents, innermost first.
+        self._v2_directories: list[Path] = []
+        self._memory_directories: list[tuple[Path, _MemoryFiles]] = []  # both versions
+        self._v1_cpu_directories: list[Path] = []
         for controllers, root, mount_point in map(_parse_mount, mounts):
-            # One list for each controller of this mount. They share a hierarchy, so the first stands for all.
-            levels = [
-                list(_group_and_parents(root, mount_point, paths[name])) for name in sorted(controllers & paths.keys())
+            # All controllers of one mount share a hierarchy, so only the first list is used.
+            hierarchies = [
+                list(_group_and_parents(root, mount_point, group_by_controller[name]))
+                for name in sorted(controllers & group_by_controller.keys())
             ]
-            if "" in controllers and "" in paths:
-                self._unified = levels[0]
-                self._memory += [(level, _V2) for level in levels[0]]
-            if "memory" in controllers and levels:
-                self._memory += [(level, _V1) for level in levels[0]]
-            if "cpu" in controllers and levels:
-                self._cpu = levels[0]
+            if "" in controllers and "" in group_by_controller:
+                self._v2_directories = hierarchies[0]
+                self._memory_directories += [(directory, _V2) for directory in hierarchies[0]]
+            if "memory" in controllers and hierarchies:
+                self._memory_directories += [(directory, _V1) for directory in hierarchies[0]]
+            if "cpu" in controllers and hierarchies:
+                self._v1_cpu_directories = hierarchies[0]
 
     def cores(self) -> float | None:
         """Return the smallest CPU quota in cores, or `None` if there is no quota."""
-        quotas = [_quota(_read_fields(level / "cpu.max")) for level in self._unified]
+        quotas = [_quota(_read_fields(directory / "cpu.max")) for directory in self._v2_directories]
         quotas += [
-            _quota(_read_fields(level / "cpu.cfs_quota_us") + _read_fields(level / "cpu.cfs_period_us"))
-            for level in self._cpu
+            _quota(_read_fields(directory / "cpu.cfs_quota_us") + _read_fields(directory / "cpu.cfs_period_us"))
+            for directory in self._v1_cpu_directories
         ]
         return min((quota for quota in quotas if quota is not None), default=None)
 
     def memory(self) -> Iterator[tuple[int, int]]:
         """Yield `(bytes in use, limit)` for each group that has a memory limit."""
-        for level, files in self._memory:
+        for directory, files in self._memory_directories:
             found = [
                 int(fields[0])
                 for name in files.limits
-                if (fields := _read_fields(level / name)) and fields[0].isdigit()
+                if (fields := _read_fields(directory / name)) and fields[0].isdigit()
             ]
             limits = [limit for limit in found if limit < _UNLIMITED_BYTES]
-            if limits and (used := _read_fields(level / files.used)):
-                stat = _read_fields(level / "memory.stat")
+            if limits and (used := _read_fields(directory / files.used)):
+                stat = _read_fields(directory / "memory.stat")
                 cached = int(stat[stat.index(files.cached) + 1]) if files.cached in stat else 0
                 yield int(used[0]) - cached, min(limits)
 
     def cpu_pressure_file(self) -> Path | None:
         """Return the group's `cpu.pressure` file, or `None` if it has none, in which case /proc/pressure applies."""
-        if not self._unified:
+        if not self._v2_directories:
             return None
-        found = self._unified[0] / "cpu.pressure"
+        found = self._v2_directories[0] / "cpu.pressure"
         return found if found.is_file() else None
 
 
@@ -108,12 +116,12 @@ def _parse_mount(line: str) -> tuple[frozenset[str], str, Path]:
 def _group_and_parents(root: str, mount_point: Path, path: str) -> Iterator[Path]:
     """Yield the group's directory and those of its parents. `root` is the group that is mounted at `mount_point`."""
     inner = path.removeprefix(root) if path.startswith(root) else ""
-    level = mount_point / inner.lstrip("/")
-    if ".." in level.parts or not level.is_dir():
-        level = mount_point  # `path` is a path on the host, which this container cannot see
-    while level != mount_point:
-        yield level
-        level = level.parent
+    directory = mount_point / inner.lstrip("/")
+    if ".." in directory.parts or not directory.is_dir():
+        directory = mount_point  # `path` is a path on the host, which this container cannot see
+    while directory != mount_point:
+        yield directory
+        directory = directory.parent
     yield mount_point
 
 

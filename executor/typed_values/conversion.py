@@ -1,8 +1,11 @@
 """Converts plain values (dicts, lists and scalars) to the types that an annotation names, such as dataclasses.
 
-Only the annotation chooses a class; the data never does. The input is either a task argument in which each
-*model* (an instance of a dataclass or pydantic class) was replaced by a dict, or JSON, in which dates, decimals and
-UUIDs are text. A pydantic model validates its own fields, and pydantic is never imported.
+A *model* is an instance of a dataclass or pydantic class. A client sends each model in a task's arguments as a dict,
+and this module rebuilds it in the worker. The input may also be JSON, in which dates, decimals and UUIDs are text.
+
+The value and the annotation are walked together. At each level, `target` is the annotation without its type arguments,
+such as `list` for `list[int]`. Only the annotation chooses a class; the data never does. A pydantic model validates its
+own fields, and pydantic is never imported.
 """
 
 from __future__ import annotations
@@ -108,10 +111,10 @@ def convert_at(path: str, value: object, annotation: object, *, by_alias: bool) 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Converter:
-    """Converts values within one scope of type variables.
+    """Converts values, and knows what the type variables in their annotations stand for.
 
-    `variables` maps each type variable of the enclosing generic class or alias to its argument, together with the
-    converter in whose scope that argument was written.
+    For the fields of `Page[Order]`, where `Page` is generic in `T`, `variables` maps `T` to `Order`. The type argument
+    may itself mention type variables of an outer class, so it is stored with the converter that can resolve those.
     """
 
     by_alias: bool
@@ -121,103 +124,106 @@ class _Converter:
         """Convert `value` to `annotation`, or raise `_Mismatch`. `path` locates the value in error messages."""
         if annotation is type(value) or annotation is Any or annotation is object:
             return value
-        kind, type_args = get_origin(annotation) or annotation, get_args(annotation)
-        if isinstance(kind, TypeVar):
-            scope, actual = self.variables.get(kind, (self, kind.__bound__ or Any))
-            return scope.convert(value, actual, path)
-        if kind in (Annotated, Final, Required, NotRequired):
+        target, type_args = get_origin(annotation) or annotation, get_args(annotation)
+        if isinstance(target, TypeVar):
+            outer, type_arg = self.variables.get(target, (self, target.__bound__ or Any))
+            return outer.convert(value, type_arg, path)
+        if target in (Annotated, Final, Required, NotRequired):
             return self.convert(value, type_args[0] if type_args else Any, path)
-        if kind is Union or kind is UnionType:
+        if target is Union or target is UnionType:
             return self._union(value, type_args, path)
-        if kind is Literal:
+        if target is Literal:
             return _choice(value, type_args, path)
-        if hasattr(kind, "__supertype__"):  # a NewType
-            return self.convert(value, kind.__supertype__, path)
-        if type(kind).__name__ == "TypeAliasType":
-            return self._scope_of(kind, type_args).convert(value, kind.__value__, path)
-        if not isinstance(kind, type):
+        if hasattr(target, "__supertype__"):  # a NewType
+            return self.convert(value, target.__supertype__, path)
+        if type(target).__name__ == "TypeAliasType":
+            return self._converter_for(target, type_args).convert(value, target.__value__, path)
+        if not isinstance(target, type):
             raise PayloadError(f"{path}: the annotation {annotation!r} is not supported; use a class, or Any")
-        if hasattr(kind, "__pydantic_validator__"):
-            return self._pydantic_model(value, kind, path)
-        if dataclasses.is_dataclass(kind) or _is_typed_dict(kind) or _is_named_tuple(kind):
-            return self._scope_of(kind, type_args)._class_with_fields(value, kind, path)
-        if kind in _MAPPINGS:
-            return self._mapping(value, kind, type_args, path)
-        if kind in _COLLECTIONS or kind is tuple:
-            return self._collection(value, kind, type_args, path)
-        return _scalar(value, kind, path)
+        if hasattr(target, "__pydantic_validator__"):
+            return self._pydantic_model(value, target, path)
+        if dataclasses.is_dataclass(target) or _is_typed_dict(target) or _is_named_tuple(target):
+            return self._converter_for(target, type_args)._class_with_fields(value, target, path)
+        if target in _MAPPINGS:
+            return self._mapping(value, target, type_args, path)
+        if target in _COLLECTIONS or target is tuple:
+            return self._collection(value, target, type_args, path)
+        return _scalar(value, target, path)
 
-    def _scope_of(self, generic: Any, arguments: tuple[Any, ...]) -> _Converter:
+    def _converter_for(self, generic: Any, arguments: tuple[Any, ...]) -> _Converter:
         """Return the converter for the fields of a class, with its type variables and those of its bases bound."""
         names = getattr(generic, "__parameters__", ())
-        variables = {name: (self, actual) for name, actual in zip(names, arguments, strict=False)}
-        scope = _Converter(self.by_alias, variables)
+        variables = {name: (self, type_arg) for name, type_arg in zip(names, arguments, strict=False)}
+        subclass_converter = _Converter(self.by_alias, variables)
         for base in getattr(generic, "__orig_bases__", ()):
-            variables = {**scope._scope_of(get_origin(base), get_args(base)).variables, **variables}
+            variables = {**subclass_converter._converter_for(get_origin(base), get_args(base)).variables, **variables}
         return _Converter(self.by_alias, variables)
 
     def _union(self, value: object, members: tuple[Any, ...], path: str) -> Any:
         """Use the member that fits. Two models that fit are an error, because a guess could pick the wrong class."""
         if type(value) in members and type(value) not in (dict, list):
             return value
-        members = tuple(one for one in members if one is not NoneType)
+        members = tuple(member for member in members if member is not NoneType)
         if len(members) == 1:
             return self.convert(value, members[0], path)
         # If some models have exactly the dict's keys as their fields, try only those.
-        same_fields = [one for one in members if type(value) is dict and _field_names(one) == value.keys()]
+        exact_matches = [member for member in members if type(value) is dict and _field_names(member) == value.keys()]
         fits, reasons = [], []
-        for member in same_fields or members:
+        for member in exact_matches or members:
             try:
                 fits.append((member, self.convert(value, member, path)))
             except _Mismatch as mismatch:
                 reasons.append(str(mismatch))
         if not fits:
             raise _Mismatch(f"{path} fits no member of its union ({'; '.join(reasons):.1000})")
-        models = [(member, one) for member, one in fits if contains_model(one)]
+        models = [(member, result) for member, result in fits if contains_model(result)]
         if len(models) > 1:
             names = " and ".join(_name(member) for member, _ in models)
             raise PayloadError(f"{path} fits both {names}; tell them apart with a field that is a Literal")
         _, converted = (models or fits)[0]  # prefer the model, and otherwise the first member that fits
         return converted
 
-    def _pydantic_model(self, value: object, kind: Any, path: str) -> Any:
-        with _errors_as_mismatch(kind, path):  # not strict, because tuples, sets and enums arrive in their plain form
-            return kind.__pydantic_validator__.validate_python(
+    def _pydantic_model(self, value: object, target: Any, path: str) -> Any:
+        with _errors_as_mismatch(target, path):  # not strict, because tuples, sets and enums arrive in their plain form
+            return target.__pydantic_validator__.validate_python(
                 value, strict=False, by_name=True, by_alias=self.by_alias
             )
 
-    def _class_with_fields(self, value: Any, kind: Any, path: str) -> Any:
+    def _class_with_fields(self, value: Any, target: Any, path: str) -> Any:
         """Build a dataclass, `TypedDict` or named tuple from a dict. A named tuple also accepts a list."""
-        annotations = _annotations(kind)
-        if _is_named_tuple(kind) and type(value) is list and len(value) <= len(kind._fields):
-            value = dict(zip(kind._fields, value, strict=False))
+        annotations = _annotations(target)
+        if _is_named_tuple(target) and type(value) is list and len(value) <= len(target._fields):
+            value = dict(zip(target._fields, value, strict=False))
         if type(value) is not dict:
-            raise _expected(kind, value, path)
+            raise _expected(target, value, path)
         if unknown := [name for name in value if name not in annotations]:
-            raise _Mismatch(f"{path}: {_name(kind)} has no field {unknown[0]!r:.100}")
-        for name in sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
+            raise _Mismatch(f"{path}: {_name(target)} has no field {unknown[0]!r:.100}")
+        for name in sorted(getattr(target, "__required_keys__", set()) - value.keys()):
             # With postponed annotations, a TypedDict lists its `NotRequired` keys as required too.
             if get_origin(annotations[name]) is not NotRequired:
-                raise _Mismatch(f"{path}: the field {name!r} of {_name(kind)} is missing")
+                raise _Mismatch(f"{path}: the field {name!r} of {_name(target)} is missing")
         init_values = {
-            name: self.convert(value[name], one, f"{path}.{name}") for name, one in annotations.items() if name in value
+            name: self.convert(value[name], hint, f"{path}.{name}")
+            for name, hint in annotations.items()
+            if name in value
         }
-        fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
+        fields = dataclasses.fields(target) if dataclasses.is_dataclass(target) else ()
         non_init_values = {
-            one.name: init_values.pop(one.name) for one in fields if not one.init and one.name in init_values
+            field.name: init_values.pop(field.name) for field in fields if not field.init and field.name in init_values
         }
-        with _errors_as_mismatch(kind, path):
-            built = kind(**init_values)
-            for name, one in non_init_values.items():
-                object.__setattr__(built, name, one)  # also works for a frozen dataclass
+        with _errors_as_mismatch(target, path):
+            built = target(**init_values)
+            for name, field_value in non_init_values.items():
+                object.__setattr__(built, name, field_value)  # also works for a frozen dataclass
         return built
 
-    def _mapping(self, value: object, kind: type, type_args: tuple[Any, ...], path: str) -> Any:
+    def _mapping(self, value: object, target: type, type_args: tuple[Any, ...], path: str) -> Any:
         if type(value) is not dict:
-            raise _expected(kind, value, path)
-        keys, items = type_args or (Any, Any)
-        return _MAPPINGS[kind](
-            (self._key(name, keys, path), self.convert(one, items, f"{path}[{name!r}]")) for name, one in value.items()
+            raise _expected(target, value, path)
+        key_type, item_type = type_args or (Any, Any)
+        return _MAPPINGS[target](
+            (self._key(name, key_type, path), self.convert(item, item_type, f"{path}[{name!r}]"))
+            for name, item in value.items()
         )
 
     def _key(self, name: object, annotation: object, path: str) -> Any:
@@ -229,40 +235,40 @@ class _Converter:
                     return self.convert(int(name), annotation, path)
             raise
 
-    def _collection(self, value: object, kind: type, type_args: tuple[Any, ...], path: str) -> Any:
+    def _collection(self, value: object, target: type, type_args: tuple[Any, ...], path: str) -> Any:
         if type(value) is not list:
-            raise _expected(kind, value, path)
+            raise _expected(target, value, path)
         # Get one annotation per item. Only a fixed-length tuple has them already.
-        if kind is not tuple or not type_args or type_args[-1] is Ellipsis:
+        if target is not tuple or not type_args or type_args[-1] is Ellipsis:
             type_args = (type_args[0] if type_args else Any,) * len(value)
         elif len(type_args) != len(value):
             raise _Mismatch(f"{path}: expected {len(type_args)} items, but got {len(value)}")
-        items = [self.convert(one, type_args[at], f"{path}[{at}]") for at, one in enumerate(value)]
-        with _errors_as_mismatch(kind, path):
-            return _COLLECTIONS.get(kind, tuple)(items)
+        items = [self.convert(item, type_args[index], f"{path}[{index}]") for index, item in enumerate(value)]
+        with _errors_as_mismatch(target, path):
+            return _COLLECTIONS.get(target, tuple)(items)
 
 
-def _scalar(value: Any, kind: type, path: str) -> Any:
+def _scalar(value: Any, target: type, path: str) -> Any:
     """Convert a value to an enum, or to a class that has neither fields nor items."""
-    if issubclass(kind, Enum):
+    if issubclass(target, Enum):
         with suppress(ValueError, TypeError):
-            return kind(value)
-        return _choice(value, tuple(kind), path)
+            return target(value)
+        return _choice(value, tuple(target), path)
     # `datetime` is a subclass of `date`, but is not accepted as one because the two cannot be compared.
-    is_datetime_for_date = type(value) is datetime and kind is date
-    if getattr(kind, "_is_protocol", False) or (isinstance(value, kind) and not is_datetime_for_date):
+    is_datetime_for_date = type(value) is datetime and target is date
+    if getattr(target, "_is_protocol", False) or (isinstance(value, target) and not is_datetime_for_date):
         return value
-    parser = _PARSERS.get((kind, type(value)))
+    parser = _PARSERS.get((target, type(value)))
     # Subclasses of the basic types, paths and IP addresses are built by calling the class with the value.
-    is_subclass = type(value) in (str, bytes, int, float) and issubclass(kind, type(value)) and kind is not bool
-    if is_subclass or (type(value) is str and (issubclass(kind, PurePath) or kind.__module__ == "ipaddress")):
-        parser = kind
+    is_subclass = type(value) in (str, bytes, int, float) and issubclass(target, type(value)) and target is not bool
+    if is_subclass or (type(value) is str and (issubclass(target, PurePath) or target.__module__ == "ipaddress")):
+        parser = target
     if parser is None:
-        raise _expected(kind, value, path)
+        raise _expected(target, value, path)
     try:
         parsed = parser(value)
     except (ValueError, TypeError, ArithmeticError):
-        raise _expected(kind, value, path) from None
+        raise _expected(target, value, path) from None
     if isinstance(parsed, datetime) and parsed.utcoffset() is None:
         raise _Mismatch(f"{path}: {value!r} has no time zone; add an offset, such as Z or +01:00")
     return parsed
@@ -270,15 +276,15 @@ def _scalar(value: Any, kind: type, path: str) -> Any:
 
 def _choice(value: object, choices: tuple[object, ...], path: str) -> object:
     """Return the literal or enum member whose plain form is `value`."""
-    plain = [flatten(one) for one in choices]
-    for choice, one in zip(choices, plain, strict=True):
-        if type(one) is type(value) and one == value:
+    plain = [flatten(choice) for choice in choices]
+    for choice, plain_choice in zip(choices, plain, strict=True):
+        if type(plain_choice) is type(value) and plain_choice == value:
             return choice
     raise _Mismatch(f"{path}: expected one of {plain!r:.200}, but got {value!r:.60}")
 
 
 @contextmanager
-def _errors_as_mismatch(kind: type, path: str) -> Iterator[None]:
+def _errors_as_mismatch(target: type, path: str) -> Iterator[None]:
     """Report an exception from a constructor or validator as a value that does not fit."""
     try:
         yield
@@ -289,20 +295,20 @@ def _errors_as_mismatch(kind: type, path: str) -> Iterator[None]:
             errors = error.errors()[:ERRORS_SHOWN_MAX]
             text = "; ".join(f"{'.'.join(map(str, (path, *one['loc'])))}: {one['msg']}" for one in errors)
             raise _Mismatch(text) from None
-        raise _Mismatch(f"{path}: cannot create a {_name(kind)}: {type(error).__name__}: {error}") from None
+        raise _Mismatch(f"{path}: cannot create a {_name(target)}: {type(error).__name__}: {error}") from None
 
 
 @lru_cache(maxsize=CLASSES_CACHED_MAX)
-def _annotations(kind: type) -> dict[str, Any]:
+def _annotations(target: type) -> dict[str, Any]:
     """Return the annotations of a class's fields. Literals come first, so that a union rejects a wrong member early."""
     try:
-        hints = get_type_hints(kind, include_extras=True)
+        hints = get_type_hints(target, include_extras=True)
     except Exception as error:
-        raise unresolved(_name(kind), error) from None
-    if dataclasses.is_dataclass(kind):
-        hints = {one.name: with_default(hints[one.name], one.default) for one in dataclasses.fields(kind)}
-    elif _is_named_tuple(kind):
-        hints = {name: hints.get(name, Any) for name in kind._fields}  # type: ignore[attr-defined]
+        raise unresolved(_name(target), error) from None
+    if dataclasses.is_dataclass(target):
+        hints = {field.name: with_default(hints[field.name], field.default) for field in dataclasses.fields(target)}
+    elif _is_named_tuple(target):
+        hints = {name: hints.get(name, Any) for name in target._fields}  # type: ignore[attr-defined]
     return dict(sorted(hints.items(), key=lambda hint: get_origin(hint[1]) is not Literal))
 
 
@@ -328,22 +334,26 @@ def unresolved(owner: str, error: Exception) -> PayloadError:
 
 def _field_names(annotation: Any) -> abc.Set[str] | None:
     """Return the field names of a model class, or `None` for any other annotation."""
-    kind = get_origin(annotation) or annotation
-    if not is_model_class(kind):
+    target = get_origin(annotation) or annotation
+    if not is_model_class(target):
         return None
-    return {one.name for one in dataclasses.fields(kind)} if dataclasses.is_dataclass(kind) else set(kind.model_fields)
+    return (
+        {field.name for field in dataclasses.fields(target)}
+        if dataclasses.is_dataclass(target)
+        else set(target.model_fields)
+    )
 
 
-def _is_typed_dict(kind: type) -> bool:
-    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")  # also the one of typing_extensions
+def _is_typed_dict(target: type) -> bool:
+    return issubclass(target, dict) and hasattr(target, "__required_keys__")  # also the one of typing_extensions
 
 
-def _is_named_tuple(kind: type) -> bool:
-    return issubclass(kind, tuple) and hasattr(kind, "_fields")
+def _is_named_tuple(target: type) -> bool:
+    return issubclass(target, tuple) and hasattr(target, "_fields")
 
 
-def _expected(kind: type, value: object, path: str) -> _Mismatch:
-    return _Mismatch(f"{path}: expected {_name(kind)}, but got {value!r:.60}")
+def _expected(target: type, value: object, path: str) -> _Mismatch:
+    return _Mismatch(f"{path}: expected {_name(target)}, but got {value!r:.60}")
 
 
 def _name(annotation: object) -> str:

@@ -1,8 +1,10 @@
 """Keeps the cluster's schedules equal to the rows of django-celery-beat. Imports Django only if in use.
 
-The cluster fires each schedule itself, so the database is not needed for a firing. A task that runs every few seconds
-copies changed rows to the cluster and records firings in the rows. Only that task does so, and its runs never overlap,
-because two concurrent copies could add a one-time schedule again after it has fired.
+Each enabled `PeriodicTask` row becomes a schedule of the cluster. The cluster fires it without consulting the database.
+
+A sync task runs every few seconds. It copies changed rows to the cluster, and records the cluster's firings in the
+rows. Nothing else copies rows, and the runs of the sync task never overlap, because two concurrent runs could add a
+one-time schedule again after it has fired.
 """
 
 from __future__ import annotations
@@ -27,9 +29,9 @@ from quorate.executor import encode_arguments, handler
 
 SYNC_S = 5  # as often as Celery's DatabaseScheduler looks for changes
 SYNC_TIMEOUT_S = 60.0
-ROWS = "db:"  # follows the application's prefix in the schedule names of rows
+ROW_PREFIX = "db:"  # follows the application's prefix in the schedule names of rows
 NAME_CHARS = 120  # of a row's name, so that the schedule's name stays within its limit
-BUILT_IN = "celery."  # Celery's own tasks, such as celery.backend_cleanup, have nothing to do here
+CELERY_TASK_PREFIX = "celery."  # Celery's own tasks, such as celery.backend_cleanup, are not scheduled
 NEEDS_ALIAS = f"django-celery-beat needs the import alias; {alias.INSTALL_HINT}"
 OTHER_SCHEDULER = "use beat_schedule, or the DatabaseScheduler of django-celery-beat"
 
@@ -57,10 +59,10 @@ class DatabaseSchedules:
     def __init__(self, app: Application, name: str) -> None:
         self._app = app
         self._reported = set[tuple[object, str]]()  # (primary key, message) of the errors that were already logged
-        self.prefix = prefix_of(name) + ROWS
+        self.prefix = prefix_of(name) + ROW_PREFIX
         self.sync_schedule = Schedule(
             name=f"{prefix_of(name)}django-celery-beat",
-            handler=f"{BUILT_IN}sync_database_schedules.{name}",
+            handler=f"{CELERY_TASK_PREFIX}sync_database_schedules.{name}",
             arguments=encode_arguments((), {}),
             every_ms=SYNC_S * 1000,
             overlap="skip",
@@ -78,7 +80,7 @@ class DatabaseSchedules:
             expires = entry.options.get("expire_seconds", entry.options.get("expires"))
             values = {
                 **dict.fromkeys(("interval", "crontab", "solar", "clocked")),
-                **_stored_when(entry.when, zone),
+                **_timing_columns(entry.when, zone),
                 "task": entry.task,
                 "args": dumps(list(entry.args)),
                 "kwargs": dumps(dict(entry.kwargs)),
@@ -99,14 +101,14 @@ class DatabaseSchedules:
         schedules = self._app.connection.client.schedules
         # Starts with all schedules of rows. Those that are still wanted are taken out, and the rest is removed.
         stale = {one.name: one for one in schedules.list(coming=0) if one.name.startswith(self.prefix)}
-        rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=BUILT_IN)
+        rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=CELERY_TASK_PREFIX)
         for row in rows.select_related("interval", "crontab", "clocked"):
             try:
-                desired = self._desired_schedule(row, stale.get(self.prefix + _name(row)))
+                desired = self._desired_schedule(row, stale.get(self.prefix + _schedule_name(row)))
                 if desired is not None and not _is_same(desired, stale.get(desired.name)):
                     schedules.add_made(desired, replace=True)
             except (Refused, ValueError, TypeError, OverflowError) as error:  # must not hold up the other rows
-                self._report(row, error)
+                self._log_once(row, error)
             else:
                 stale.pop(desired.name if desired else "", None)
         for name in stale:
@@ -114,14 +116,14 @@ class DatabaseSchedules:
 
     def _desired_schedule(self, row: Any, current: ScheduleView | None) -> Schedule | None:
         """Record a new firing of `current` in the row. Return the row's schedule, or disable a row that has ended."""
-        desired = schedule_for(self._read(row), self.prefix)
+        desired = schedule_for(self._to_row(row), self.prefix)
         changes: dict[str, Any] = {}
         if current is not None and _has_fired(current, desired, _aware(row.last_run_at)):
             # The schedule has fired. Recording that can change the schedule, so it is computed again.
             row.last_run_at = _for_database(datetime.fromtimestamp(current.last_ms / 1000, UTC))
             row.total_run_count = max(row.total_run_count + 1, current.fired)
             changes = {"last_run_at": row.last_run_at, "total_run_count": row.total_run_count}
-            desired = schedule_for(self._read(row), self.prefix)
+            desired = schedule_for(self._to_row(row), self.prefix)
         expires = _aware(row.expires)
         # Disable a one-off row that has fired, or a row that has expired.
         if (row.one_off and row.total_run_count) or (expires is not None and expires <= datetime.now(UTC)):
@@ -131,7 +133,7 @@ class DatabaseSchedules:
             return current  # the row was edited meanwhile, so the next run decides
         return None if "enabled" in changes else desired
 
-    def _read(self, row: Any) -> Row:
+    def _to_row(self, row: Any) -> Row:
         """Convert a `PeriodicTask` model instance to a `Row`. Raises `Refused` if it is not supported."""
         loads = import_module("kombu.utils.json").loads
         args, kwargs = loads(row.args or "[]"), loads(row.kwargs or "{}")
@@ -144,7 +146,12 @@ class DatabaseSchedules:
         is_zoned = row.crontab is not None and getattr(_settings(), "DJANGO_CELERY_BEAT_TZ_AWARE", True)
         return Row(
             entry=Entry(
-                name=_name(row), task=row.task, when=_when(row), args=stored_args, kwargs=stored_kwargs, options=options
+                name=_schedule_name(row),
+                task=row.task,
+                when=_when(row),
+                args=stored_args,
+                kwargs=stored_kwargs,
+                options=options,
             ),
             zone=str(row.crontab.timezone if is_zoned else self._app.timezone),
             changed=_aware(row.date_changed),
@@ -153,14 +160,14 @@ class DatabaseSchedules:
             is_one_off=row.one_off,
         )
 
-    def _report(self, row: Any, error: Exception) -> None:
+    def _log_once(self, row: Any, error: Exception) -> None:
         """Log why a row is not scheduled, once per row and message."""
         if (row.pk, str(error)) not in self._reported:
             self._reported.add((row.pk, str(error)))
             _log.error("The periodic task %r is not scheduled: %s", row.name, error)
 
 
-def _name(row: Any) -> str:
+def _schedule_name(row: Any) -> str:
     """Return a name with the primary key, so that a new row never inherits the firings of a deleted one."""
     return f"{row.name[:NAME_CHARS]} #{row.pk}"
 
@@ -176,7 +183,7 @@ def _when(row: Any) -> object:
     raise Refused("only interval, crontab and clocked schedules are supported")
 
 
-def _stored_when(schedule: object, zone: str) -> dict[str, Any]:
+def _timing_columns(schedule: object, zone: str) -> dict[str, Any]:
     """Return `{"crontab": ...}` or `{"interval": ...}` with the model instance that represents `schedule`.
 
     An equal instance is reused. `get_or_create` is avoided because the table may contain duplicates.

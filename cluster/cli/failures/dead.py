@@ -1,11 +1,11 @@
 """`quorate dead`: lists, shows, retries and discards tasks in the dead-letter queue.
 
-Each API call processes one slice of the dead-letter topic, and stores its changes before it reports them. An
-interrupted command can therefore be run again without losing or repeating anything.
+A task that has failed permanently is *dead*, and is stored in the dead-letter topic in Kafka. An operator *settles* it
+by retrying or discarding it. Each API call processes one slice of that topic, and stores its changes before it reports
+them. An interrupted command can therefore be run again without losing or repeating anything.
 
-A *dead* task has failed permanently. It is *settled* once it has been retried or discarded. On the command line, its
-*name* is its *key* (the integer task ID). A record that is not a valid task has the key 0, and is named by its *place*:
-its PARTITION:OFFSET in the topic.
+The command line identifies a task by its *key*, the integer task ID. A record that is not a valid task has the key 0,
+so it is identified by its PARTITION:OFFSET instead, which the API calls its `place`. `names` may hold both forms.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
 """`quorate doubt`: inspects and resolves tasks in doubt, and lists possible duplicate effects.
 
-A task is *in doubt* if a run was interrupted and the handler's *check*, a function that looks for the task's effect,
-cannot tell whether the effect happened. An operator then decides whether the task runs again.
+When a run is interrupted, Quorate can call the handler's *check*, a function that looks for the task's side effect. If
+the check cannot tell whether the effect happened, the task is *in doubt*, and an operator decides whether it runs
+again. The commands `list`, `show` and `resolve` serve that decision. They identify a task by its integer ID, its *key*.
 
-A *key* is a task's integer ID. A *claim* is a node's right to run a task. It belongs to the node's *session*, a
-numbered period that ends when the node stops or its lease expires. A run is *overtaken* if it finished after another
-session had taken over its task.
+Every run belongs to a *session* of its node, a numbered period that ends when the node stops or its lease expires.
+Another session can then take over the task. If the original run still finishes after that, it is *overtaken*, and the
+effect may have happened twice. The command `overtaken` lists these runs.
 """
 
 from __future__ import annotations
@@ -161,7 +162,7 @@ def list_overtaken(
 
 
 def _run(attempt: int, session: int, node: str) -> str:
-    """Describe a run. Its node is known only while its session is open or still has claims."""
+    """Describe a run. Its node is known only while its session is open or still holds tasks."""
     run = f"attempt {attempt}" if attempt else "first run"
     owner = f"session {session}" if session else "an unknown session"
     return f"{run} of {owner}" + (f" ({node})" if node else "")

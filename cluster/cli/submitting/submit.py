@@ -4,8 +4,8 @@ Each record of the file is {"handler": "name", "args": [...] or {...}}, optional
 as "priority", "unique" or "delay_s". The handler may be omitted if NAME is given. The whole file is validated before
 anything is sent. `task_file.py` lists the fields and explains how an interrupted submit is resumed.
 
-A *key* is a task's integer ID. A *unique value* is the idempotency key given as `unique=`. A submit is *bound* if its
-unique value already belonged to a task, so that it is a duplicate.
+A *key* is a task's integer ID. It is unrelated to the idempotency key, which is given as `--unique`. If that value
+already belongs to a task, the submit is a duplicate, and the cluster's answer has `was_bound` set.
 """
 
 from __future__ import annotations
@@ -149,7 +149,7 @@ def _refuse_with_file(options: Mapping[str, object]) -> None:
 def _submit_file(client: Client, tasks: TaskFile) -> Totals:
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with tasks, Progress(*columns, console=Console(stderr=True)) as progress:
-        bar = progress.add_task("submitting", total=tasks.count, completed=tasks.acknowledged)
+        bar = progress.add_task("submitting", total=tasks.count, completed=tasks.acknowledged_count)
         for done in tasks.submit_rest(client):
             progress.update(bar, advance=done)
     return tasks.totals
@@ -162,22 +162,25 @@ def _report(totals: Totals, tasks: TaskFile, *, json_output: bool) -> None:
             {
                 "tasks": tasks.count,
                 "submitted": totals.submitted,
-                "resumed": totals.resumed,
-                "bound": [{"line": line, "key": key} for line, key in totals.bound_lines],
-                "refused": [{"line": line, "error": error} for line, error in totals.refused],
-                "state": str(tasks.state_path),
+                "resumed": totals.submitted_earlier,
+                "bound": [{"line": line, "key": key} for line, key in totals.duplicate_lines],
+                "refused": [{"line": line, "error": error} for line, error in totals.refused_lines],
+                "state": str(tasks.journal_path),
             }
         )
     else:
-        echo(f"{totals.submitted} submitted, {totals.resumed} submitted earlier; the keys are in {tasks.state_path}")
-        if totals.bound:
-            number, key = totals.bound_lines[0]
+        echo(
+            f"{totals.submitted} submitted, {totals.submitted_earlier} submitted earlier; "
+            f"the keys are in {tasks.journal_path}"
+        )
+        if totals.duplicate_count:
+            number, key = totals.duplicate_lines[0]
             echo(
-                f"{counted(totals.bound, 'duplicate')} skipped because the unique value was taken; "
+                f"{counted(totals.duplicate_count, 'duplicate')} skipped because the unique value was taken; "
                 f"the first is {tasks.unit} {number} (task {key})"
             )
-    if totals.refused:
-        number, error = totals.refused[0]
+    if totals.refused_lines:
+        number, error = totals.refused_lines[0]
         raise error_exit(
             f"{counted(totals.refused_count, 'task')} refused, the first at {tasks.unit} {number}: {error}; "
             "all others were submitted, so correct only the refused tasks, in a new file",

@@ -1,13 +1,18 @@
 """Submits a file of tasks so that an interrupted submit can be resumed without creating duplicates.
 
-A journal, `tasks.jsonl.quorate`, is kept next to `tasks.jsonl`. It starts with the file's digest. Each batch adds a
-"drawn" record with its reserved keys, synced before the batch is sent, and an "acknowledged" record afterward. An
-interrupted batch is sent again with the same keys, so it creates the same tasks. If a line's `unique` value was already
-taken, the "acknowledged" record holds the key of the existing task.
+A *key* is a task's integer ID. A client can reserve keys in advance, and the cluster treats two submits with the same
+key as one task. Resuming is therefore safe as long as each line of the file keeps its key.
 
-A *key* is a task's integer ID, and submits with the same key are one task. `unique` is an idempotency key; a line is
-*bound* if its value was taken. Tasks that share an *order key* run in submit order, so once one of them is refused, the
-later ones are refused too. The journal identifies a batch by the index of its first task.
+The keys are stored in a journal next to the file: `tasks.jsonl.quorate` for `tasks.jsonl`. The journal starts with the
+file's digest. The tasks are then sent in batches, each identified by the index of its first task:
+
+1. Keys are reserved for the batch, and synced to the journal in a "drawn" record.
+2. The batch is submitted.
+3. An "acknowledged" record is appended. It lists the lines that created no task, under "refused" or "bound".
+
+A later run skips the acknowledged batches, and sends an interrupted batch again with the keys from the journal.
+
+"Bound" is the cluster's word for a duplicate: the line's idempotency key (`unique`) already belongs to another task.
 """
 
 from __future__ import annotations
@@ -39,16 +44,16 @@ REPORTED_LINES_MAX = 1000  # duplicate or refused lines in the report; the journ
 class Totals:
     """The counts for the final report.
 
-    `resumed` counts the tasks that earlier runs submitted, and `bound` the lines whose unique value was taken.
-    `bound_lines` holds (line, existing key) and `refused` holds (line, error), each limited to `REPORTED_LINES_MAX`.
+    `duplicate_lines` holds (line number, key of the existing task), and `refused_lines` holds (line number, error).
+    Each list is limited to `REPORTED_LINES_MAX` entries, but the counts are complete.
     """
 
     submitted: int = 0
-    resumed: int = 0
-    bound: int = 0
+    submitted_earlier: int = 0
+    duplicate_count: int = 0
     refused_count: int = 0
-    bound_lines: list[tuple[int, int]] = field(default_factory=list)
-    refused: list[tuple[int, str]] = field(default_factory=list)
+    duplicate_lines: list[tuple[int, int]] = field(default_factory=list)
+    refused_lines: list[tuple[int, str]] = field(default_factory=list)
 
 
 def submitted_keys(path: Path) -> list[int]:
@@ -56,20 +61,20 @@ def submitted_keys(path: Path) -> list[int]:
 
     The keys of refused lines, and of lines whose unique value was taken, belong to no task.
     """
-    state_path = _state_path(path)
+    journal_path = _journal_path(path)
     try:
-        lines = state_path.read_text(encoding="utf-8").split("\n")[:-1]
+        lines = journal_path.read_text(encoding="utf-8").split("\n")[:-1]
         drawn = [record for record in map(json.loads, lines) if "drawn" in record]
         return [key for record in sorted(drawn, key=lambda one: one["drawn"]) for key in record["keys"]]
     except FileNotFoundError:
         raise SettingsError(
-            f"{state_path} does not exist, so there is no record of tasks submitted from {path}"
+            f"{journal_path} does not exist, so there is no record of tasks submitted from {path}"
         ) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise SettingsError(f"{state_path} cannot be read: {error}") from None
+        raise SettingsError(f"{journal_path} cannot be read: {error}") from None
 
 
-def _state_path(path: Path) -> Path:
+def _journal_path(path: Path) -> Path:
     return path.with_name(path.name + ".quorate")
 
 
@@ -79,13 +84,13 @@ class TaskFile:
     Use it as a context manager, which opens the journal, around `submit_rest`.
 
     Attributes:
-        state_path: The path of the journal.
+        journal_path: The path of the journal.
         unit: What the records are numbered by in messages: "line", or "item" for a JSON array.
         count: The number of tasks in the file.
     """
 
     def __init__(self, path: Path, *, default_handler: str | None = None) -> None:
-        self.state_path = _state_path(path)
+        self.journal_path = _journal_path(path)
         self.totals = Totals()
         self._default_handler = default_handler
         self._journal: IO[str] | None = None
@@ -95,21 +100,22 @@ class TaskFile:
         except UnreadableFile as error:
             raise SettingsError(f"{path} {error}") from None
         self._digest = hashlib.sha256(content + (default_handler or "").encode()).hexdigest()
+        # Each task with its line number.
         self._tasks = [(number, self._parse(f"{path} {self.unit} {number}", record)) for number, record in records]
         self.count = len(self._tasks)
         self._reserved_keys: dict[int, list[int]] = {}  # by the index of the batch's first task
-        self._acknowledged: set[int] = set()
-        self._refused: list[tuple[int, str]] = []  # the lines that earlier runs had refused, with their errors
+        self._acknowledged_batches: set[int] = set()  # the index of each one's first task
+        self._refused_earlier: list[tuple[int, str]] = []  # (line number, error) from the journal
         self._load()
 
     @property
-    def acknowledged(self) -> int:
+    def acknowledged_count(self) -> int:
         """The number of tasks in the batches that earlier runs completed."""
-        return sum(len(self._reserved_keys[start]) for start in self._acknowledged)
+        return sum(len(self._reserved_keys[start]) for start in self._acknowledged_batches)
 
     def __enter__(self) -> TaskFile:
-        is_new = not self.state_path.exists()
-        self._journal = self.state_path.open("a", encoding="utf-8")
+        is_new = not self.journal_path.exists()
+        self._journal = self.journal_path.open("a", encoding="utf-8")
         if is_new:
             self._write({"format": 1, "digest": self._digest, "tasks": self.count})
         return self
@@ -122,13 +128,14 @@ class TaskFile:
 
     def submit_rest(self, client: Client) -> Iterator[int]:
         """Submit the remaining batches and yield their sizes. Can be resumed after `Unavailable` or `Exhausted`."""
-        self.totals.resumed = self.acknowledged - len(self._refused)
-        self._note_refused(self._refused)
-        refused_lines = {number for number, _ in self._refused}
-        # The order keys that have a refused task. "" means no order key.
-        failed_orders = {task.order_key for number, task in self._tasks if number in refused_lines} - {""}
+        self.totals.submitted_earlier = self.acknowledged_count - len(self._refused_earlier)
+        self._note_refused(self._refused_earlier)
+        refused_numbers = {number for number, _ in self._refused_earlier}
+        # Tasks that share an order key must run in submit order, so once one of them is refused, the later ones are
+        # refused too. A task without an order key has "".
+        failed_order_keys = {task.order_key for number, task in self._tasks if number in refused_numbers} - {""}
         for start in range(0, self.count, BATCH_TASKS):
-            if start in self._acknowledged:
+            if start in self._acknowledged_batches:
                 continue
             batch = self._tasks[start : start + BATCH_TASKS]
             keys = self._reserved_keys.get(start)
@@ -137,34 +144,35 @@ class TaskFile:
                 self._write({"drawn": start, "keys": keys})
             tasks = [replace(task, key=key) for (_, task), key in zip(batch, keys, strict=True)]
             # Tasks with a failed order key are not sent. Merge their refusals with the cluster's answers, in order.
-            sent = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_orders]))
+            sent = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_order_keys]))
             answers = [
-                behind_failure(task.key, "invalid") if task.order_key in failed_orders else next(sent) for task in tasks
+                behind_failure(task.key, "invalid") if task.order_key in failed_order_keys else next(sent)
+                for task in tasks
             ]
-            failed_orders |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}
+            failed_order_keys |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}
             numbers = [number for number, _ in batch]
-            unusual_lines = self._count(list(zip(numbers, answers, strict=True)))
-            self._write({"acknowledged": start} | {name: lines for name, lines in unusual_lines.items() if lines})
+            lines_without_task = self._add_to_totals(list(zip(numbers, answers, strict=True)))
+            self._write({"acknowledged": start} | {name: lines for name, lines in lines_without_task.items() if lines})
             yield len(batch)
 
-    def _count(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
+    def _add_to_totals(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
         """Add a batch to the totals, and return its duplicate and refused lines. Raises on a temporary refusal."""
         for number, answer in answered:
             if answer.code in RETRYABLE_CODES:
                 message = f"{self.unit} {number}: {answer.error}: run the same command again to continue"
                 raise error_of(replace(answer, error=message))
         totals = self.totals
-        bound = [(number, answer.key) for number, answer in answered if answer.was_bound]
+        duplicates = [(number, answer.key) for number, answer in answered if answer.was_bound]
         refused = [(number, answer.error) for number, answer in answered if answer.error is not None]
-        totals.bound += len(bound)
+        totals.duplicate_count += len(duplicates)
         self._note_refused(refused)
-        totals.submitted += len(answered) - len(bound) - len(refused)
-        totals.bound_lines += bound[: REPORTED_LINES_MAX - len(totals.bound_lines)]
-        return {"bound": bound, "refused": refused}
+        totals.submitted += len(answered) - len(duplicates) - len(refused)
+        totals.duplicate_lines += duplicates[: REPORTED_LINES_MAX - len(totals.duplicate_lines)]
+        return {"bound": duplicates, "refused": refused}
 
     def _note_refused(self, refused: Sequence[tuple[int, str]]) -> None:
         self.totals.refused_count += len(refused)
-        self.totals.refused += refused[: REPORTED_LINES_MAX - len(self.totals.refused)]
+        self.totals.refused_lines += refused[: REPORTED_LINES_MAX - len(self.totals.refused_lines)]
 
     def _parse(self, where: str, record: Any) -> NewTask:
         if isinstance(record, dict):
@@ -173,35 +181,35 @@ class TaskFile:
 
     def _load(self) -> None:
         """Restore the progress of earlier runs from the journal, and remove a truncated last record."""
-        if not self.state_path.exists():
+        if not self.journal_path.exists():
             return
-        lines = self.state_path.read_text(encoding="utf-8").split("\n")
+        lines = self.journal_path.read_text(encoding="utf-8").split("\n")
         torn = lines.pop()  # empty, or a record truncated by a crash, whose batch will be sent again
         if not lines:
             raise Refused(
-                f"{self.state_path} has no complete record, probably because an earlier submit was interrupted before "
-                "it sent any task: delete it to submit the whole file"
+                f"{self.journal_path} has no complete record, probably because an earlier submit was interrupted "
+                "before it sent any task: delete it to submit the whole file"
             )
         try:
             records: list[dict[str, Any]] = [json.loads(line) for line in lines]
             if records[0]["digest"] != self._digest:
                 raise Refused(
-                    f"{self.state_path} was written for different file contents or another handler: delete it to submit "
-                    "the whole file again, including tasks that were already submitted"
+                    f"{self.journal_path} was written for different file contents or another handler: delete it to "
+                    "submit the whole file again, including tasks that were already submitted"
                 )
             for record in records[1:]:
                 if "drawn" in record:
                     self._reserved_keys[record["drawn"]] = record["keys"]
                 else:
-                    self._acknowledged.add(record["acknowledged"])
-                    self._refused += [(number, error) for number, error in record.get("refused", ())]
+                    self._acknowledged_batches.add(record["acknowledged"])
+                    self._refused_earlier += [(number, error) for number, error in record.get("refused", ())]
         except (ValueError, KeyError, TypeError) as error:
             raise SettingsError(
-                f"{self.state_path} is damaged ({error}): delete it to submit the whole file again"
+                f"{self.journal_path} is damaged ({error}): delete it to submit the whole file again"
             ) from None
         if torn:
             complete_lines = "".join(line + "\n" for line in lines)
-            self.state_path.write_text(complete_lines, encoding="utf-8")
+            self.journal_path.write_text(complete_lines, encoding="utf-8")
 
     def _write(self, record: dict[str, Any]) -> None:
         assert self._journal is not None, "use it as a context manager"

@@ -118,10 +118,10 @@ def test_a_torn_last_record_of_the_journal_is_dropped(tmp_path: Path) -> None:
     path = tmp_path / "tasks.jsonl"
     path.write_text('{"handler": "x"}\n')
     with TaskFile(path) as tasks:
-        state = tasks.state_path
+        state = tasks.journal_path
     whole = state.read_text()
     state.write_text(whole + json.dumps({"drawn": 0, "keys": [1]}) + "\n" + '{"acknow')
-    assert TaskFile(path).acknowledged == 0
+    assert TaskFile(path).acknowledged_count == 0
     assert state.read_text().endswith('"keys": [1]}\n')
 
 

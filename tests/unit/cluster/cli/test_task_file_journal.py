@@ -12,6 +12,6 @@ pytestmark = pytest.mark.unit
 def test_a_journal_without_a_record_is_not_blamed_on_the_task_file(tmp_path: Path, content: str) -> None:
     path = tmp_path / "tasks.jsonl"
     path.write_text('{"handler": "x"}\n')
-    TaskFile(path).state_path.write_text(content)
+    TaskFile(path).journal_path.write_text(content)
     with pytest.raises(Refused, match="has no complete record"):
         TaskFile(path)

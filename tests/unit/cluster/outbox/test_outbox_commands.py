@@ -29,7 +29,7 @@ def shop(tmp_path: Path) -> Iterator[sqlite3.Connection]:
         for index in range(2):
             connection.execute(TABLE.insert, row_values(new_task("ship", [5]), now_ms=1e12, index=index, random_bits=1))
         refused = connection.execute("SELECT min(id) FROM quorate_outbox").fetchone()[0]
-        connection.execute(TABLE.postpone, {"id": refused, "try_ms": None, "refusals": 1, "error": "no such handler"})
+        connection.execute(TABLE.reschedule, {"id": refused, "try_ms": None, "refusals": 1, "error": "no such handler"})
         connection.commit()
         yield connection
 
