@@ -1,12 +1,16 @@
-"""Drives the node's task state machine, `TaskLife`, for one record of an in-memory test cluster.
+"""Drives the node's task state machine, `TaskLife`, for one task record of an in-memory test cluster.
 
-`TaskLife` (the *core*) takes events and returns instructions. It decides everything: when to claim a task (get the
-exclusive right to run it), run its check (which tells whether an earlier run took effect), retry it, dead-letter it, or
-put it in doubt for an operator. This module only carries out the instructions, immediately and against a real *ledger*,
-the record of claims and outcomes that a cluster replicates with Raft.
+`TaskLife` does no I/O: it takes events and returns instructions. It makes every decision about the task, such as when
+to run it, retry it or move it to the dead-letter queue. This module only carries out the instructions, immediately:
 
-The core's timers (the wait before a check, and the pauses between inconclusive checks) run on a private clock that
-jumps ahead, so a test never waits for them.
+- Ledger instructions go to a real *ledger*, the state that a cluster replicates with Raft. The ledger records which
+  node has the exclusive right to run a task (a *claim*), and the task's outcome.
+- Store instructions, which a node would write to Kafka, go to a callback.
+- A run of the handler is left in `pending` for the caller, who reports its end to `finish`. So is a *check*, a function
+  that tells whether an earlier run took effect.
+
+The state machine's timers (the wait before a check, and the pauses between inconclusive checks) run on a private clock
+that jumps ahead, so a test never waits for them.
 """
 
 from __future__ import annotations
@@ -26,10 +30,10 @@ StoreInstruction = instructions.StoreResults | instructions.StoreRetry | instruc
 
 
 class Delivery:
-    """One record, from its arrival until the core has finished with it.
+    """One record, from its arrival until the state machine has finished with it.
 
-    `store` stores what a node would store in Kafka. `unwanted` holds the keys (IDs) of tasks being cancelled.
-    `pending` is the run or check that the core is waiting for, if any, and `is_check` says which.
+    `store` stores what a node would store in Kafka. `cancelling` holds the keys (IDs) of tasks being cancelled.
+    `pending` is the run or check that the state machine is waiting for, if any, and `is_check` says which.
     """
 
     def __init__(
@@ -37,14 +41,14 @@ class Delivery:
         record: Record,
         ledger: SingleLedger,
         store: Callable[[StoreInstruction, Record], None],
-        unwanted: Container[int],
+        cancelling: Container[int],
     ) -> None:
         self.record, self._ledger, self._store = record, ledger, store
         self._life, self._now = TaskLife(), 0.0
         self.pending: Task | None = None
         self.is_check = False
         self.handle(events.SessionOpened(session=ledger.session))
-        self.handle(events.CancelsChanged(keys=unwanted))
+        self.handle(events.CancelsChanged(keys=cancelling))
         self.handle(events.RecordsArrived(records=[record]))
 
     def finish(self, event: events.RunsSucceeded | events.RunsEnded | events.CheckAnswered) -> None:
@@ -62,12 +66,12 @@ class Delivery:
             self.finish(events.RunsEnded(endings=[RunEnd(key, Ending.LOST)]))
 
     def handle(self, event: events.Event) -> None:
-        """Pass an event to the core, and continue until it waits for a run or has finished."""
+        """Pass an event to the state machine, and continue until it waits for a run or has finished."""
         queue = deque([event])
         while queue:
             answers = map(self._carry_out, self._life.handle(queue.popleft(), self._now))
             queue.extend(answer for answer in answers if answer is not None)
-            # If the core waits only for a timer, jump to it.
+            # If the state machine waits only for a timer, jump to it.
             if not queue and self.pending is None and (due := self._life.next_due()) is not None:
                 self._now = due
                 queue.append(events.Tick())

@@ -95,7 +95,7 @@ class MemoryCluster(MemoryQueues):
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)
         self.tasks = MemoryTasks(self._ledger, handlers, now_ms=now_ms, on_dead=self._dead.append)
         self.recurring = MemorySchedules(
-            self._ledger, table, now_ms=now_ms, check=self.tasks.check, submit=self._submit
+            self._ledger, table, now_ms=now_ms, validate=self.tasks.validate, submit=self._submit
         )
         self._submitted: dict[int, SubmittedTask] = {}
 
@@ -149,7 +149,7 @@ class MemoryCluster(MemoryQueues):
     def history(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Search the history, which is encoded as one Kafka record at offset 0. A cursor is "OFFSET:RUNS_LEFT"."""
         refuse_filter(chosen)
-        position, runs = parse_cursor(cursor), self.tasks.runs
+        position, runs = parse_cursor(cursor), self.tasks.ended_runs
         search = HistorySearch(chosen=chosen, limit=max(1, limit))
         if runs:
             block = encode_block(NODE, runs)
@@ -163,7 +163,9 @@ class MemoryCluster(MemoryQueues):
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Return a task's state, the reasons for it, and its past runs."""
         status = self.tasks.status(key)
-        runs = self.history(TaskFilter(keys=(key,)), cursor="", limit=len(self.tasks.runs), timeout_s=timeout_s).runs
+        runs = self.history(
+            TaskFilter(keys=(key,)), cursor="", limit=len(self.tasks.ended_runs), timeout_s=timeout_s
+        ).runs
         facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs)
         whys = explain(facts, utc_offset_s)
         if status.state is TaskState.WAITING:
@@ -182,7 +184,7 @@ class MemoryCluster(MemoryQueues):
             whys=whys,
             runs=runs,
         )
-        task = self.tasks.open.get(key)
+        task = self.tasks.unfinished.get(key)
         return with_last_failure(view, status, None if task is None else decode_envelope(task.value))
 
     def add_schedule(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:

@@ -74,7 +74,7 @@ class MemoryQueues:
 
     def _unfinished(self) -> Iterator[tuple[str, StoredTask, Envelope]]:
         """Yield the state, the stored task and the envelope of each unfinished task."""
-        for key, task in self.tasks.open.items():
+        for key, task in self.tasks.unfinished.items():
             envelope, state = decode_envelope(task.value), self.tasks.status(key).state
             if state in (TaskState.RUNNING, TaskState.IN_DOUBT):
                 yield state.value, task, envelope

@@ -1,8 +1,11 @@
 """The schedules of an in-memory test cluster, fired by the same logic as in a real cluster.
 
-Schedules are stored in a table of the *ledger*, the state that a real cluster replicates with Raft, and change only
-through its commands. A *firing* is one occurrence of a schedule. It is first recorded in the table with a task key,
-then submitted as a task, and then confirmed. The *agenda* orders the schedules by their next due time.
+Schedules are stored in a table of the *ledger*, the state that a real cluster replicates with Raft. The table changes
+only through commands, which `add`, `change`, `fire` and `confirm` build. An `Agenda` mirrors the table, and orders the
+schedules by their next due time.
+
+A *firing* is one occurrence of a schedule. It is first recorded in the table with the key (the ID) of its task, then
+submitted as a task, and then confirmed. Until it is confirmed, it is *open*.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ BATCH_SIZE = 500  # schedules per iteration
 
 
 class MemorySchedules:
-    """Fires the schedules in `table`, which `ledger` hosts. `check` validates a task, and `submit` stores it."""
+    """Fires the schedules in `table`, which `ledger` hosts. `validate` checks a task, and `submit` stores it."""
 
     def __init__(
         self,
@@ -35,17 +38,17 @@ class MemorySchedules:
         table: SchedulesTable,
         *,
         now_ms: Callable[[], int],
-        check: Callable[[str, CallShape | None, str, str], None],
+        validate: Callable[[str, CallShape | None, str, str], None],
         submit: Callable[[NewTask], Submitted],
     ) -> None:
         self._ledger, self._table, self._now_ms = ledger, table, now_ms
-        self._check, self._submit = check, submit
+        self._validate, self._submit = validate, submit
         self._agenda = Agenda()
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str) -> bool:
         """Add or replace a schedule, and return whether it is new."""
         wanted = checked(schedule)
-        self._check(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
+        self._validate(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
         is_new = bool(self._command(add(wanted, who or "unknown", is_replacing=is_replacing)))
         self.fire()
         return is_new
@@ -68,29 +71,29 @@ class MemorySchedules:
         while due is None or due:
             self._agenda.follow(self._table.states())
             for name in sorted(self._agenda.open):
-                self._store(name)
+                self._submit_firings(name)
             self._agenda.follow(self._table.states())
-            due = [entry for entry in self._agenda.due(self._now_ms(), BATCH_SIZE) if self._decide(entry)]
+            due = [entry for entry in self._agenda.due(self._now_ms(), BATCH_SIZE) if self._record_firings(entry)]
 
-    def _decide(self, entry: Entry) -> bool:
+    def _record_firings(self, entry: Entry) -> bool:
         """Fire or skip a schedule's due times. Return False if there was nothing to decide."""
         state = entry.state
-        decision = decide(state, entry.times, self._now_ms(), self._is_executed)
+        decision = decide(state, entry.times, self._now_ms(), self._has_finished)
         if decision is None:
             return False
         firings = [Firing(time_ms, self._ledger.reserve(1).start) for time_ms in decision.times]
         self._command(fire(state, decision.through_ms, firings, decision.skipped))
         return True
 
-    def _store(self, name: str) -> None:
+    def _submit_firings(self, name: str) -> None:
         """Submit and confirm the schedule's recorded firings, as far as its overlap policy allows."""
         state = self._table.states()[name]
-        for firing in storable(state, self._is_executed):
+        for firing in storable(state, self._has_finished):
             answer = self._submit(task_of(state, firing, self._now_ms()))
             if answer.error is None:
                 self._command(confirm(name, [firing.key]))
 
-    def _is_executed(self, key: int) -> bool:
+    def _has_finished(self, key: int) -> bool:
         return self._ledger.outcome(key) is not None
 
     def _command(self, fields: Sequence[object]) -> object:

@@ -1,12 +1,19 @@
 """The tasks of an in-memory test cluster: a queue in place of Kafka, and the node's own logic for every decision.
 
-Submits are validated, and records are encoded and read, by the functions that a node uses. There are no limits or node
-failures. `TaskRuns` (`task_runs.py`) runs the handlers, between its calls to `begin` and `ended`.
+Submits are validated and encoded by the functions that a real node uses. There are no limits or node failures. Each
+task has an integer ID, its *key*, and is stored as the Kafka record that a node would write. Decoding the record gives
+an *envelope*, with the handler, arguments and options.
 
-A task is identified by its integer *key*, and its record is an encoded *envelope*. The *ledger* issues keys, and
-records *claims* (the exclusive right to run a task) and outcomes. A task is *executed* once it has an outcome of any
-kind. A `Delivery` takes one attempt through the node's state machine. It may ask for a *check*, a function that tells
-whether an earlier run took effect; if that stays unknown, the task is *in doubt*.
+The *ledger*, which a real cluster replicates with Raft, issues the keys and records each task's outcome. It also
+records *claims*. A claim is the exclusive right to run a task.
+
+This module calls no handlers. `TaskRuns` (`task_runs.py`) does, in this loop:
+
+1. `begin_attempt` creates a `Delivery`, which takes the task through the node's state machine, and returns a *step*.
+2. The caller executes the step and passes its outcome to `finish_step`, which returns the next step, if any.
+
+A step is either a run of the handler or a *check*, a function that tells whether an earlier run took effect. If the
+check cannot tell, the task is *in doubt* and waits for an operator.
 """
 
 from __future__ import annotations
@@ -56,28 +63,33 @@ from quorate.executor.handlers.guarantee import check_name
 
 NODE = "memory"
 ENCODED_NONE = encode_value(None)
-STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
+STATE_BY_OUTCOME = {
+    Outcome.DONE: TaskState.DONE,
+    Outcome.CANCELLED: TaskState.CANCELLED,
+    Outcome.EXPIRED: TaskState.EXPIRED,
+}
 
 
 @dataclass(slots=True, kw_only=True)
 class StoredTask:
-    """A task that has not been executed. `value` is its newest record, and `why` the reason if it is in doubt."""
+    """An unfinished task. `value` is its newest encoded record."""
 
     key: int
     value: bytes
     priority: str
     when_due: str
     due_ms: int
-    order: int = 0  # the digest of its order key, or 0; tasks that share one run one at a time, in order
-    why: str = ""
+    # Tasks that share an order key run one at a time, oldest first. This is the digest of that key, or 0 for none.
+    order_digest: int = 0
+    doubt_reason: str = ""
     run_s: float = 0.0  # duration of its last run
 
 
 class MemoryTasks:
     """The task queue. Not thread-safe.
 
-    `now_ms` returns the wall clock, rounded up. `on_dead` receives the key and the dead-letter record of a task. `open`
-    has the unfinished tasks by key.
+    `now_ms` returns the wall clock, rounded up. `on_dead` receives the key and the dead-letter record of a task.
+    `unfinished` holds the tasks that have no outcome yet, by key.
     """
 
     def __init__(
@@ -89,20 +101,21 @@ class MemoryTasks:
         on_dead: Callable[[int, bytes], None],
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
-        self._retrying = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
+        self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._sorter = RecordSorter(
             HandlerTerms(handlers), claimed=frozenset(), unwanted=frozenset, rules=OperatorRules
         )
-        self.open: dict[int, StoredTask] = {}
+        self.unfinished: dict[int, StoredTask] = {}
         self._deliveries: dict[int, Delivery] = {}  # the attempts in progress, by key
-        self._unwanted: set[int] = set()  # the keys that are being cancelled
-        self._orders: dict[int, dict[int, None]] = {}  # the open keys of each order key's digest, oldest first
-        self._due: list[tuple[int, int]] = []  # a heap of times and keys, some of which have been executed since
+        self._cancelling: set[int] = set()  # the keys that are being cancelled
+        # For each order digest, the keys of its unfinished tasks, oldest first. The inner dict is an ordered set.
+        self._keys_by_order: dict[int, dict[int, None]] = {}
+        self._due: list[tuple[int, int]] = []  # a heap of (due time, key); some of the tasks may have finished since
         self._results: dict[int, bytes] = {}
         self._dead_letters: dict[int, StoreDead] = {}
-        self.runs: list[EndedRun] = []  # in the order in which they ended
+        self.ended_runs: list[EndedRun] = []  # in the order in which they ended
 
-    def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
+    def validate(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
         """Raise `Refused` if such a task could never be accepted."""
         refused = self._refusal(handler, call, priority)
         if refused is not None:
@@ -140,10 +153,10 @@ class MemoryTasks:
             return Submitted(key=key, error=str(error), code="too-large")
         if task.unique:
             until_ms = unique_until_ms(task, due_ms or now_ms)
-            winner = self._ledger.bind(task.unique, key, until_ms, now_ms=now_ms)
-            if winner != key:
-                return Submitted(key=winner, was_bound=True)
-        if key not in self.open and self._ledger.outcome(key) is None:  # a repeated submit is the same task
+            owner_key = self._ledger.bind(task.unique, key, until_ms, now_ms=now_ms)
+            if owner_key != key:
+                return Submitted(key=owner_key, was_bound=True)
+        if key not in self.unfinished and self._ledger.outcome(key) is None:  # a repeated submit is the same task
             self.store(key, value, task.priority, task.when_due, due_ms)
         return Submitted(key=key)
 
@@ -162,16 +175,16 @@ class MemoryTasks:
             priority=priority,
             when_due=when_due,
             due_ms=self._now_ms() if due_ms is None else due_ms,
-            order=decode_envelope(value).order,
+            order_digest=decode_envelope(value).order,
         )
-        self.open[key] = stored
-        if stored.order:
-            self._orders.setdefault(stored.order, {})[key] = None
+        self.unfinished[key] = stored
+        if stored.order_digest:
+            self._keys_by_order.setdefault(stored.order_digest, {})[key] = None
         heapq.heappush(self._due, (stored.due_ms, key))
 
     def make_due(self, key: int) -> bool:
         """Make a delayed task or a retry due now. Return False for any other key."""
-        task, now_ms = self.open.get(key), self._now_ms()
+        task, now_ms = self.unfinished.get(key), self._now_ms()
         if task is None or task.due_ms <= now_ms or self._is_claimed(key):
             return False
         self._due = [(now_ms, key), *((due_ms, other) for due_ms, other in self._due if other != key)]
@@ -188,31 +201,31 @@ class MemoryTasks:
 
     def next_ms(self) -> int | None:
         """Return when the next queued task is due, or None."""
-        while self._due and self._due[0][1] not in self.open:
+        while self._due and self._due[0][1] not in self.unfinished:
             heapq.heappop(self._due)
         return self._due[0][0] if self._due else None
 
     def waiting(self) -> list[int]:
         """Return the keys of the tasks that can start now."""
-        return [key for key in self.open if self.is_runnable(key, early=False)]
+        return [key for key in self.unfinished if self.is_runnable(key, early=False)]
 
     def has(self, key: int) -> bool:
-        return key in self.open or self._ledger.outcome(key) is not None
+        return key in self.unfinished or self._ledger.outcome(key) is not None
 
     def running(self) -> set[int]:
         return set(self._deliveries)
 
     def is_runnable(self, key: int, *, early: bool) -> bool:
         """Return whether the task's next attempt can start now. With `early`, it need not be due."""
-        task = self.open.get(key)
+        task = self.unfinished.get(key)
         if task is None:
             return False
-        if task.order and key != next(iter(self._orders[task.order])):
+        if task.order_digest and key != next(iter(self._keys_by_order[task.order_digest])):
             return False  # an older task with the same order key is unfinished
         return not self._is_claimed(key) and (early or task.due_ms <= self._now_ms())
 
     def handler_of(self, key: int) -> str:
-        return decode_envelope(self.open[key].value).handler
+        return decode_envelope(self.unfinished[key].value).handler
 
     def batch_of(self, key: int, others: Iterable[int]) -> list[int]:
         """Return `key` and those of `others` that run in one call with it, or [] if it has no batch handler."""
@@ -221,38 +234,39 @@ class MemoryTasks:
             return []
         batch = declared.batch
 
-        def group(other: int) -> tuple[str, str, int]:
+        def batch_traits(other: int) -> tuple[str, str, int]:
             """Return what the tasks of one batch must share: the handler, the kind and the largest batch size."""
-            envelope = decode_envelope(self.open[other].value)
+            envelope = decode_envelope(self.unfinished[other].value)
             # Attempts that may have killed their process or failed a whole batch put the task in smaller batches.
+            # `after` counts all earlier attempts, and `answered_of` those that certainly did neither.
             lost_attempts = envelope.after - answered_of(envelope.options)
             return envelope.handler, envelope.kind, size_after(batch, lost_attempts)
 
-        wanted, keys = group(key), {key: None}  # the dict is an ordered set
+        wanted, keys = batch_traits(key), {key: None}  # the dict is an ordered set
         _, _, size_max = wanted
         for other in others:
             if len(keys) == size_max:
                 break
-            if self.is_runnable(other, early=False) and group(other) == wanted:
+            if self.is_runnable(other, early=False) and batch_traits(other) == wanted:
                 keys[other] = None
         return list(keys)
 
-    def begin(self, key: int) -> Task | None:
-        """Start an attempt. Return its run or check, to be reported with `ended`, or None if it needs neither."""
+    def begin_attempt(self, key: int) -> Task | None:
+        """Start an attempt and return its first step, or None if nothing needs to run."""
         delivery = self._deliveries[key] = Delivery(
-            self._read(self.open[key]), self._ledger, self._store_outcome, self._unwanted
+            self._read(self.unfinished[key]), self._ledger, self._store_outcome, self._cancelling
         )
-        return self._next(delivery)
+        return self._next_step(delivery)
 
-    def put_back(self, key: int) -> None:
+    def abort_attempt(self, key: int) -> None:
         """Report that the test itself cut the run off, for example with a keyboard interrupt."""
         self._deliveries[key].abort()
-        self._next(self._deliveries[key])
+        self._next_step(self._deliveries[key])
 
-    def ended(self, key: int, outcome: RunOutcome) -> Task | None:
-        """Report the outcome of the pending run or check. Return the next one in the same attempt, if any."""
+    def finish_step(self, key: int, outcome: RunOutcome) -> Task | None:
+        """Report the outcome of the pending step. Return the next step of the same attempt, if any."""
         delivery = self._deliveries[key]
-        self.open[key].run_s = outcome.wall_s
+        self.unfinished[key].run_s = outcome.wall_s
         if delivery.is_check:
             name = delivery.record.task.handler
             checked = check_outcome(outcome, name, self._handlers[name].check_handler()).checked
@@ -262,11 +276,12 @@ class MemoryTasks:
             delivery.finish(RunsSucceeded(keys=[key], results=[outcome.result] if outcome.result else ()))
         else:
             ending = Ending.FAILED if outcome.status is Status.UNKNOWN_HANDLER else ENDINGS[outcome.status]
-            ended = describe_end(ending, outcome, delivery.record, self._retrying)
-            if ended.retry_after_s and fault_of(outcome).after_s is None:
-                ended = ended._replace(retry_after_s=0.0)  # a test waits only for delays that the handler asked for
-            delivery.finish(RunsEnded(endings=[ended]))
-        return self._next(delivery)
+            run_end = describe_end(ending, outcome, delivery.record, self._retry_planner)
+            if run_end.retry_after_s and fault_of(outcome).after_s is None:
+                # Skip the backoff. A test waits only for delays that the handler asked for.
+                run_end = run_end._replace(retry_after_s=0.0)
+            delivery.finish(RunsEnded(endings=[run_end]))
+        return self._next_step(delivery)
 
     def _read(self, task: StoredTask) -> Record:
         """Read the record as a node does. Every task is claimed, because claims are cheap without Raft."""
@@ -282,55 +297,55 @@ class MemoryTasks:
             )
         return event.records[0]
 
-    def _next(self, delivery: Delivery) -> Task | None:
-        """Return what the delivery waits for, as the executor would run it, or close the delivery."""
+    def _next_step(self, delivery: Delivery) -> Task | None:
+        """Return the step that the delivery waits for. If there is none, the attempt is over, so drop the delivery."""
         key, task = delivery.record.task.key, delivery.pending
         if task is None:
             del self._deliveries[key]
-            self._close_if_executed(key)
+            self._remove_if_finished(key)
             return None
         if delivery.is_check:
             return task._replace(handler=check_name(task.handler))
         if task.expires_ms and (late_ms := self._now_ms() - task.expires_ms) >= 0:
             error = f"the task was skipped because it had not begun when it expired, {late_ms / 1000:.3g} s ago"
-            return self.ended(key, RunOutcome(key, key, Status.EXPIRED, error=error))
+            return self.finish_step(key, RunOutcome(key, key, Status.EXPIRED, error=error))
         return task
 
     def _store_outcome(self, instruction: StoreInstruction, record: Record) -> None:
         """Keep in memory what a node would store: a result, a retry, a dead letter or the reason for a doubt."""
-        task = self.open[record.task.key]
+        task = self.unfinished[record.task.key]
         match instruction:
             case StoreResults(results=[result]):
                 self._results[task.key] = result
             case StoreRetry():
-                delayed = decode_delayed(retry_record(instruction, record, self._retrying, self._now_ms()).value)
+                delayed = decode_delayed(retry_record(instruction, record, self._retry_planner, self._now_ms()).value)
                 self._record_run(task, RunState.FAILED, instruction.error, again_ms=delayed.due_ms)
                 task.value, task.due_ms = delayed.value, delayed.due_ms
                 heapq.heappush(self._due, (task.due_ms, task.key))
             case StoreDead():
                 self._dead_letters[task.key] = instruction
-                self._on_dead(task.key, dead_record(instruction, record, self._retrying, self._now_ms()))
+                self._on_dead(task.key, dead_record(instruction, record, self._retry_planner, self._now_ms()))
             case Doubt(why=why):
-                task.why = why
+                task.doubt_reason = why
                 self._record_run(task, RunState.IN_DOUBT, why)
 
-    def _close_if_executed(self, key: int) -> None:
-        if (outcome := self._ledger.outcome(key)) is not None and (task := self.open.pop(key, None)) is not None:
-            self._unwanted.discard(key)
+    def _remove_if_finished(self, key: int) -> None:
+        if (outcome := self._ledger.outcome(key)) is not None and (task := self.unfinished.pop(key, None)) is not None:
+            self._cancelling.discard(key)
             self._record_run(
                 task, RunState(outcome), self._dead_letters[key].reason if key in self._dead_letters else ""
             )
-            if task.order:
+            if task.order_digest:
                 self._release_successor(task)
 
     def _release_successor(self, task: StoredTask) -> None:
         """Remove a finished task from its order key's queue, and let the next task there become due."""
-        keys = self._orders[task.order]
+        keys = self._keys_by_order[task.order_digest]
         del keys[task.key]
         if not keys:
-            del self._orders[task.order]
+            del self._keys_by_order[task.order_digest]
         else:
-            first = self.open[next(iter(keys))]
+            first = self.unfinished[next(iter(keys))]
             heapq.heappush(self._due, (first.due_ms, first.key))
 
     def _is_claimed(self, key: int) -> bool:
@@ -340,7 +355,7 @@ class MemoryTasks:
     def _record_run(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
         """Add a run to the history. `again_ms` is when its retry is due."""
         envelope, now_ms = decode_envelope(task.value), self._now_ms()
-        self.runs.append(
+        self.ended_runs.append(
             EndedRun(
                 key=task.key,
                 handler=envelope.handler,
@@ -358,7 +373,7 @@ class MemoryTasks:
     def status(self, key: int, *, with_result: bool = False) -> TaskStatus:
         outcome = self._ledger.outcome(key)
         if outcome is not None:
-            state = STATES.get(outcome, TaskState.DEAD)
+            state = STATE_BY_OUTCOME.get(outcome, TaskState.DEAD)
             if state is TaskState.DEAD:
                 dead_letter = self._dead_letters[key]
                 return TaskStatus(
@@ -366,7 +381,7 @@ class MemoryTasks:
                 )
             result = self._results.get(key, ENCODED_NONE) if with_result and state is TaskState.DONE else None
             return TaskStatus(key=key, state=state, result=result)
-        task = self.open.get(key)
+        task = self.unfinished.get(key)
         if task is None:
             is_unknown = key >= self._ledger.high_water()
             return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
@@ -382,35 +397,37 @@ class MemoryTasks:
                 error=last_error(envelope) or None,
                 traceback=last_traceback(envelope),
             )
-        return waiting if claim is None else claimed_status(waiting, claim, is_open=True, node=NODE, why=task.why)
+        return (
+            waiting if claim is None else claimed_status(waiting, claim, is_open=True, node=NODE, why=task.doubt_reason)
+        )
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
         """Return the number of tasks in each state, and the keys of the unfinished ones."""
-        ended, open_keys = self._ledger.tally(keys)
-        states = Counter(self.status(key).state for key in open_keys)
+        by_outcome, unfinished_keys = self._ledger.tally(keys)
+        states = Counter(self.status(key).state for key in unfinished_keys)
         in_doubt, retrying, running = states[TaskState.IN_DOUBT], states[TaskState.RETRYING], states[TaskState.RUNNING]
         counts = TaskCounts(
-            done=ended[Outcome.DONE],
-            dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
-            cancelled=ended[Outcome.CANCELLED],
-            expired=ended[Outcome.EXPIRED],
+            done=by_outcome[Outcome.DONE],
+            dead=by_outcome[Outcome.DEAD] + by_outcome[Outcome.ABANDONED],
+            cancelled=by_outcome[Outcome.CANCELLED],
+            expired=by_outcome[Outcome.EXPIRED],
             in_doubt=in_doubt,
             retrying=retrying,
             running=running,
-            waiting=len(open_keys) - in_doubt - retrying - running,
+            waiting=len(unfinished_keys) - in_doubt - retrying - running,
         )
-        return counts, open_keys
+        return counts, unfinished_keys
 
     def cancel(self, key: int) -> Cancellation:
         """Cancel a task: immediately if it is not claimed, otherwise through its delivery."""
         before = self._ledger_facts(key)
-        if key in self.open:
-            self._unwanted.add(key)
+        if key in self.unfinished:
+            self._cancelling.add(key)
         if key in self._deliveries:
-            self._deliveries[key].handle(CancelsChanged(keys=self._unwanted))
+            self._deliveries[key].handle(CancelsChanged(keys=self._cancelling))
         if may_be_marked(before, {}, _this_node):
             self._ledger.perform(operations.cancel([key]))
-            self._close_if_executed(key)
+            self._remove_if_finished(key)
         return decide_answer(self._ledger_facts(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
 
     def _ledger_facts(self, key: int) -> LedgerFacts:

@@ -1,10 +1,14 @@
-"""Decides when the tasks of an in-memory cluster run.
+"""Decides when the tasks of an in-memory test cluster run.
 
-The logic is written as generators that yield what to run, so that threads and asyncio can share it. Tasks that a
-handler submits run after it returns, or as soon as it waits for them, so a long chain causes no deep recursion.
+In *eager mode* (`at_once`), a task runs as soon as it is due. Otherwise it runs only when the test asks. Tasks are
+identified by integer *keys*.
 
-Tasks are identified by integer *keys*. In *eager mode* (`at_once`) they run as soon as they are due; otherwise only
-when the test asks. `drive` and `drive_awaited` execute the generators and send back the outcomes.
+Blocking and asyncio clients share this logic, so it is written as generators (`Steps`). A generator yields a task to
+run, a list of tasks to run as one batch, or a number of seconds to sleep. `drive` or `drive_awaited` does that, and
+sends the outcomes back.
+
+A handler may itself submit tasks. They are queued in the current `_RunScope` and run after the handler returns, so a
+long chain causes no deep recursion. If the handler waits for them, they run at that point instead.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ NOTHING_RUNS = (
 )
 
 Result = TypeVar("Result")
-Steps = Generator[Task | list[Task] | float, list[Outcome] | None, Result]  # yields what to run, or seconds to sleep
+Steps = Generator[Task | list[Task] | float, list[Outcome] | None, Result]
 
 _log = logging.getLogger(__name__)
 
@@ -86,10 +90,11 @@ class TaskRuns:
     def wait_for(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
         """Wait for these tasks. In eager mode, advance the clock by up to `timeout_s` and run what becomes due."""
         yield from self.run_if_in_handler(keys)
-        until_ms, until_s = self._clock.wall_ms() + int(timeout_s * 1000), time.monotonic() + timeout_s
-        while self._are_open(keys):
-            if self._is_busy():
-                if time.monotonic() >= until_s:
+        # The timeout applies to both the cluster's clock and real time.
+        until_ms, real_deadline = self._clock.wall_ms() + int(timeout_s * 1000), time.monotonic() + timeout_s
+        while self._any_unfinished(keys):
+            if self._is_running_elsewhere():
+                if time.monotonic() >= real_deadline:
                     return
                 yield POLL_S
             elif not self.at_once:
@@ -98,11 +103,11 @@ class TaskRuns:
                 self._clock.move_to(until_ms)
                 return
             else:
-                yield from self._run_each(self._step_to(due_ms))
+                yield from self._run_each(self._advance_to(due_ms))
 
     def pause(self, pause_s: float) -> Steps[None]:
         """Let time pass for a caller that is polling. Raises `WaitTimeout` if no task can run meanwhile."""
-        if self._is_busy():
+        if self._is_running_elsewhere():
             yield POLL_S
         elif self.at_once:
             yield from self.advance(pause_s)
@@ -113,7 +118,7 @@ class TaskRuns:
         """Advance the clock from one due time to the next, running the due tasks in eager mode."""
         until_ms = self._clock.wall_ms() + round(seconds * 1000)
         while (due_ms := self._next_ms()) is not None and due_ms <= until_ms:
-            due = self._step_to(due_ms)
+            due = self._advance_to(due_ms)
             if self.at_once:
                 yield from self._run_each(due)
         self._clock.move_to(until_ms)
@@ -137,7 +142,7 @@ class TaskRuns:
                 raise LookupError(f"task {key} was not submitted to this in-memory cluster")
         yield from self._run_each([key], early=True)
 
-    def _are_open(self, keys: Sequence[int]) -> bool:
+    def _any_unfinished(self, keys: Sequence[int]) -> bool:
         with self._lock:
             return bool(self._cluster.wait(keys, timeout_s=0.0))
 
@@ -145,14 +150,14 @@ class TaskRuns:
         with self._lock:
             return self._cluster.next_ms()
 
-    def _step_to(self, due_ms: int) -> list[int]:
+    def _advance_to(self, due_ms: int) -> list[int]:
         """Move the clock to `due_ms`, fire the schedules, and return the keys that have become due."""
         self._clock.move_to(due_ms)
         with self._lock:
             self._cluster.recurring.fire()
             return self._cluster.tasks.take_due()
 
-    def _is_busy(self) -> bool:
+    def _is_running_elsewhere(self) -> bool:
         """Return whether another thread or coroutine is running a task."""
         scope = _current_scope()
         with self._lock:
@@ -160,7 +165,10 @@ class TaskRuns:
             return bool(busy if scope is None else busy.difference(scope.running, scope.queued))
 
     def _run_each(self, keys: Sequence[int], *, early: bool = False) -> Steps[None]:
-        """Run these tasks. The outermost call opens a scope, and also runs the tasks that are queued in it."""
+        """Run these tasks. With `early`, they need not be due.
+
+        The outermost call opens a scope, and also runs the tasks that handlers queue in it.
+        """
         scope = _current_scope()
         if scope is not None:
             for key in keys:
@@ -187,30 +195,34 @@ class TaskRuns:
                 if not tasks.is_runnable(key, early=early):
                     return
                 handler, batch = tasks.handler_of(key), tasks.batch_of(key, scope.queued)
-                pending = {task_key: task for task_key in batch or [key] if (task := tasks.begin(task_key)) is not None}
+                pending = {
+                    task_key: task for task_key in batch or [key] if (task := tasks.begin_attempt(task_key)) is not None
+                }
             # `pending` has each task's next step: its run, or first a check of whether an earlier run took effect.
             while pending:
                 # A check has its own handler name and runs alone, as does a task without a batch handler. If there is
-                # no such step, `single` is None and all pending tasks run as one batch.
-                single = next(
+                # no such step, `single_key` is None and all pending tasks run as one batch.
+                single_key = next(
                     (task_key for task_key, task in pending.items() if not batch or task.handler != handler), None
                 )
-                chosen = list(pending) if single is None else [single]
-                claimed = list(pending)
-                scope.running.update(claimed)
+                keys_to_run = list(pending) if single_key is None else [single_key]
+                in_progress = list(pending)
+                scope.running.update(in_progress)
                 try:
-                    outcomes = yield list(pending.values()) if single is None else pending[single]
+                    outcomes = yield list(pending.values()) if single_key is None else pending[single_key]
                     assert outcomes is not None
                 except BaseException:
                     with self._lock:
-                        for task_key in claimed:
-                            tasks.put_back(task_key)
+                        for task_key in in_progress:
+                            tasks.abort_attempt(task_key)
                     raise
                 finally:
-                    scope.running.difference_update(claimed)
+                    scope.running.difference_update(in_progress)
                 with self._lock:
-                    # `ended` returns the task's next step, or None if its attempt is over.
-                    next_steps = pending | dict(zip(chosen, map(tasks.ended, chosen, outcomes), strict=True))
+                    # `finish_step` returns the task's next step, or None if its attempt is over.
+                    next_steps = pending | dict(
+                        zip(keys_to_run, map(tasks.finish_step, keys_to_run, outcomes), strict=True)
+                    )
                 pending = {task_key: task for task_key, task in next_steps.items() if task is not None}
             with self._lock:
                 for status in map(tasks.status, batch or [key]):
