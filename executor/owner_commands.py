@@ -114,7 +114,10 @@ class OwnerCommands:
         queued: Counter[str] = Counter()
         for queue in backlog.queues():
             queued[queue.handler] += queue.queued
-        return {name: (queued[name], backlog.uses[name].running if name in backlog.uses else 0) for name in handlers}
+        return {
+            name: (queued[name], backlog.usage_by_handler[name].running if name in backlog.usage_by_handler else 0)
+            for name in handlers
+        }
 
     def longest(self, count: int) -> list[RunningTask]:
         """Return up to `count` running tasks, longest-running first."""
@@ -136,7 +139,7 @@ class OwnerCommands:
 
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
         """Report whether an unfinished task is queued or running."""
-        use = self._scheduler.backlog.uses.get(handler)
+        use = self._scheduler.backlog.usage_by_handler.get(handler)
         running, limit = (0, UNLIMITED) if use is None else (use.running, use.limit)
         lane = self._scheduler.labels.lane(handler, kind)
         place = TaskPlace(handler_running=running, handler_max=0 if limit == UNLIMITED else limit, lane=lane)

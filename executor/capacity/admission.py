@@ -1,15 +1,20 @@
 """Admission control: `Capacity` says how many more tasks the executor could start now.
 
-A node keeps its backlog outside the executor, and asks `Capacity` for the *room* of a handler: the number of its tasks
-to pass on. The answer is computed from a `Snapshot` of the scheduler, plus the tasks that were offered since.
+A node keeps its backlog outside the executor, and passes on only the tasks that can start soon. It asks `Capacity` for
+the *room* of a handler, which is the number of its tasks to pass on. The answer is computed from a `Snapshot` of the
+scheduler, plus the tasks that were offered since. Nothing is computed until `room` is called, and then only for the
+handlers that are asked about or have queued tasks.
 
 Tasks run in the slots of a *pool* of worker processes. Each *source* of handlers, such as a plugin or a jar, has its
-own pools. A task is short, long or *unknown* (not measured yet). Some slots, the *reserve*, are kept for short tasks;
-an unknown task that runs there is a *probe*. Occupancy is counted as integer *load*: a long or unknown task has a load
-of one `SLOT`, and a short task a fraction of that, so that several short tasks can be admitted for one slot.
+own pools. The rules here mirror those by which `scheduling/sender.py` gives out slots:
 
-The rules mirror those by which `scheduling/sender.py` gives out slots, so that an admitted task does not wait for long.
-Nothing is computed until `room` is called, and then only for the handlers that are asked about or have queued tasks.
+- A short task may use any slot. Several are admitted for one slot, because each is over quickly.
+- A long task may not use the pool's *reserve*, the slots that are kept for short tasks.
+- An *unknown* task, whose handler has not been measured yet, is treated like a long one. However, a few of them may run
+  in the reserve, and are then called *probes*.
+
+Occupancy is counted in integers, as *load*. A long or unknown task has a load of one `SLOT`, and a short task has a
+fraction of that.
 
 A *batch handler* runs many tasks in one call. Slots and limits count its calls, so its room is a number of whole
 batches.
@@ -22,13 +27,13 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 
 from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
-from quorate.executor.capacity.snapshot import SLOT, PoolState, Profile, Snapshot, Work, short_load
+from quorate.executor.capacity.snapshot import SLOT, HandlerKind, PoolState, Profile, Snapshot, short_load
 
-SHORT_GUESS_S, LONG_GUESS_S = 0.01, 1.0
+SHORT_GUESS_S, LONG_GUESS_S = 0.01, 1.0  # run times that are assumed for unmeasured handlers
 MEAN_S_MIN = 1e-6
-STARTING_TASKS_MAX = 4  # may wait for the first runner of a pool
-UNUSED_POOL = PoolState(slots=2, long_slots=1, is_starting=True)  # its first task starts a runner
-_SHARED_LONG = "long tasks in processes"
+STARTING_TASKS_MAX = 4  # this many tasks may be queued while a pool's first worker process starts
+UNUSED_POOL = PoolState(slots=2, long_slots=1, is_starting=True)  # stands in for a pool without processes
+_SHARED_LONG_GROUP = "long tasks in processes"
 
 
 @dataclass(slots=True)
@@ -50,12 +55,12 @@ class Capacity:
     """
 
     __slots__ = (
-        "_batched",
+        "_added_loads",
+        "_batched_tasks",
         "_find_profile",
-        "_loads",
+        "_pending_shared_long",
         "_pools",
         "_profiles",
-        "_shared_long",
         "_snapshot",
         "_tokens_used",
         "_total_room",
@@ -66,17 +71,18 @@ class Capacity:
         self,
         snapshot: Snapshot,
         find: Callable[[str, str], Profile],
-        offered: Iterable[tuple[Work, int]] = (),
+        offered: Iterable[tuple[HandlerKind, int]] = (),
         total: int = 1 << 30,
     ) -> None:
         self._snapshot, self._find_profile, self._total_room = snapshot, find, total
-        self._uncounted = [*snapshot.queued, *offered]  # ((handler, kind), count) that the counters below omit
-        self._profiles: dict[Work, Profile] = {}
+        # Numbers of tasks that have not started, and that `_update_counts` has yet to add to the counters below.
+        self._uncounted = [*snapshot.queued, *offered]
+        self._profiles: dict[HandlerKind, Profile] = {}
         self._pools: dict[Hashable, _PoolUse] = {}
-        self._loads: dict[Hashable, int] = {}  # in addition to those of the snapshot
-        self._tokens_used: dict[str, int] = {}  # taken from the rate buckets
-        self._batched: dict[Work, int] = {}  # tasks in the batches that have been counted
-        self._shared_long = 0  # long tasks that have not started, in the pools that share one limit
+        self._added_loads: dict[Hashable, int] = {}  # the load of those tasks, under the keys of `Snapshot.loads`
+        self._tokens_used: dict[str, int] = {}  # by handler: how many starts of its rate limit they will use
+        self._batched_tasks: dict[HandlerKind, int] = {}  # how many of them belong to each batch handler
+        self._pending_shared_long = 0  # how many of them are long, in the pools that share one limit on long tasks
 
     def room(self, handler: str, kind: str = "") -> int:
         """Return how many more tasks of a handler and kind could start now, or within about 25 ms of work.
@@ -90,7 +96,7 @@ class Capacity:
             the handler or its lane is paused, the handler is not loaded or has no workers, or memory is short.
         """
         profile = self._profile(handler, kind)
-        if profile.is_blocked or not self._snapshot.is_accepting or profile.work in self._snapshot.isolated:
+        if profile.is_blocked or not self._snapshot.is_accepting or profile.handler_kind in self._snapshot.isolated:
             return 0
         if self._uncounted:
             self._update_counts()
@@ -98,7 +104,7 @@ class Capacity:
         if profile.lane.is_long:
             room = self._long_room(pool)
         elif profile.is_unknown:
-            room = self._unknown_room(pool, profile.work)
+            room = self._unknown_room(pool, profile.handler_kind)
         else:
             free = (pool.state.slots - pool.long - pool.unknown) * SLOT - pool.short_load
             room = -(-free // load)  # rounded up
@@ -142,7 +148,7 @@ class Capacity:
         profile = self._profile(handler, kind)
         is_long = profile.lane.is_long
         if is_long and self._snapshot.pools.get(profile.pool, UNUSED_POOL).is_shared:
-            return _SHARED_LONG
+            return _SHARED_LONG_GROUP
         return profile.pool, is_long
 
     def is_long(self, handler: str, kind: str = "") -> bool:
@@ -179,14 +185,14 @@ class Capacity:
             running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
             # A source without a long task may exceed that limit by one. This applies only when no admitted long task
             # is waiting to start, because the extra task could take its slot.
-            guaranteed = int(pool.long == 0 and self._shared_long == 0)
-            room = min(room, max(guaranteed, state.long_slots - running - self._shared_long))
-        # However much short work there is, one long task runs.
+            guaranteed = int(pool.long == 0 and self._pending_shared_long == 0)
+            room = min(room, max(guaranteed, state.long_slots - running - self._pending_shared_long))
+        # Long tasks get the slots that short tasks do not use, but one long task may run even if there are none.
         short_slots = (pool.short_load + SLOT // 2) // SLOT  # rounded to the nearest slot
-        left_by_short = max(int(pool.long == 0), state.slots - occupied - short_slots)
-        return min(room, left_by_short, state.slots - occupied)
+        not_used_by_short = max(int(pool.long == 0), state.slots - occupied - short_slots)
+        return min(room, not_used_by_short, state.slots - occupied)
 
-    def _unknown_room(self, pool: _PoolUse, work: Work) -> int:
+    def _unknown_room(self, pool: _PoolUse, handler_kind: HandlerKind) -> int:
         """Return how many more unknown tasks fit outside the reserve, or else 1 if a probe may run in it."""
         state = pool.state
         occupied = pool.long + pool.unknown
@@ -194,32 +200,36 @@ class Capacity:
         # A probe is admitted only when all admitted long and unknown tasks have started. Otherwise it could start
         # outside the reserve, in a slot promised to one of them.
         have_all_started = occupied == state.long + state.unknown
-        if room <= 0 and have_all_started and not self._current_load(work):
+        if room <= 0 and have_all_started and not self._current_load(handler_kind):
             running_probes = pool.unknown - max(0, state.long_slots - pool.long)
             room = int(running_probes < state.probes)
         return min(room, state.slots - occupied)
 
     def _batch_room(self, profile: Profile, calls: int) -> int:
         """Return how many tasks fit into `calls` more batches and into the last one that has been counted."""
-        size, counted = profile.batch_size, self._batched.get(profile.work)
+        size, counted = profile.batch_size, self._batched_tasks.get(profile.handler_kind)
         calls = min(calls, max(0, self._total_room - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
-        # If batches were counted, add the free part of the last one. Otherwise subtract the tasks that already wait for
-        # their batch to fill, because they take up part of the first new one.
-        last_batch_room = -self._snapshot.gathering.get(profile.work, 0) if counted is None else -counted % size
+        # If batches were counted, add the tasks that the last one lacks to be full, which is `-counted % size`.
+        # Otherwise subtract those that already wait for their batch to fill, as they take up part of the first new one.
+        gathering = self._snapshot.gathering.get(profile.handler_kind, 0)
+        last_batch_room = -gathering if counted is None else -counted % size
         return max(0, min(calls * size + last_batch_room, self._total_room))
 
     def _count_calls(self, profile: Profile, tasks: int) -> int:
         """Add tasks to a batch handler's batches, and return the number of additional calls.
 
-        A batch that is still gathering tasks counts only once more are added, so it keeps no slot from other handlers.
+        A partly filled batch that is waiting for more tasks is not counted as a call until tasks are added to it here.
+        Otherwise it would keep a slot from other handlers while it waits.
         """
-        size, before = profile.batch_size, self._batched.get(profile.work, 0)
-        after = self._batched[profile.work] = (before or self._snapshot.gathering.get(profile.work, 0)) + tasks
+        size, before = profile.batch_size, self._batched_tasks.get(profile.handler_kind, 0)
+        after = self._batched_tasks[profile.handler_kind] = (
+            before or self._snapshot.gathering.get(profile.handler_kind, 0)
+        ) + tasks
         return math.ceil(after / size) - math.ceil(before / size)
 
     def _current_load(self, key: Hashable) -> int:
         """Return the load of a handler, a `(handler, kind)` or a `(lane,)`, including tasks that have not started."""
-        return self._snapshot.loads.get(key, 0) + self._loads.get(key, 0)
+        return self._snapshot.loads.get(key, 0) + self._added_loads.get(key, 0)
 
     def _within_limits(self, profile: Profile, load: int, count: int) -> int:
         """Return how many of `count` tasks the concurrency and rate limits allow."""
@@ -228,7 +238,7 @@ class Capacity:
             count = min(count, -((self._current_load(key) - limit * SLOT) // load))
         # A rate limit is a token bucket. One that the snapshot does not list is full, with `burst` tokens.
         if profile.burst is not None:
-            handler, _ = profile.work
+            handler, _ = profile.handler_kind
             count = min(count, self._snapshot.tokens.get(handler, profile.burst) - self._tokens_used.get(handler, 0))
         return max(0, count)
 
@@ -242,13 +252,13 @@ class Capacity:
             load, pool = _task_load(profile), self._pool(profile)
             runs = self._count_calls(profile, count) if profile.batch_size else count
             runnable = self._within_limits(profile, load, runs)
-            for key in (handler, profile.work, (profile.lane,)):
-                self._loads[key] = self._loads.get(key, 0) + runnable * load
+            for key in (handler, profile.handler_kind, (profile.lane,)):
+                self._added_loads[key] = self._added_loads.get(key, 0) + runnable * load
             self._tokens_used[handler] = self._tokens_used.get(handler, 0) + runnable
             pool.queued += runnable
             if profile.lane.is_long:
                 pool.long += runnable
-                self._shared_long += runnable * pool.state.is_shared
+                self._pending_shared_long += runnable * pool.state.is_shared
             elif profile.is_unknown:
                 pool.unknown += runnable
             else:

@@ -21,7 +21,7 @@ HORIZON_S = 0.025
 OVERHEAD_S = 0.00002  # the cost of a task that its measured run time leaves out
 BUFFERED_S_MAX = 0.1  # no task is admitted to wait behind one that takes longer
 
-Work = tuple[str, str]  # handler, kind
+HandlerKind = tuple[str, str]  # a handler's name, and a kind: the optional name of a subset of its tasks
 
 
 def short_load(mean_s: float | None) -> int:
@@ -37,7 +37,7 @@ class Profile(NamedTuple):
     """How the tasks of one handler and kind are scheduled.
 
     Attributes:
-        work: The handler, and the kind under which its tasks are queued.
+        handler_kind: The handler, and the kind under which its tasks are queued.
         pool: Identifies the pool that runs them.
         lane: Their lane.
         mean_s: Their mean run time, or `None` if it has not been measured.
@@ -48,7 +48,7 @@ class Profile(NamedTuple):
         batch_size: Number of tasks that share one slot and one start, or 0 if this is not a batch handler.
     """
 
-    work: Work
+    handler_kind: HandlerKind
     pool: Hashable
     lane: Lane
     mean_s: float | None = None
@@ -88,23 +88,24 @@ class Snapshot(NamedTuple):
 
     Attributes:
         pools: The pools that are in use.
-        loads: Load of the tasks in runners, by handler, `Work` and `(lane,)`. By pool, the load of short tasks only.
-        queued: Number of queued tasks for each `Work` that has any.
-        isolated: Each `Work` with queued tasks that need a process to themselves, outside their profile's pool.
+        loads: Load of the tasks in runners, summed under four types of key: the handler's name, the `HandlerKind`,
+            `(lane,)` and the pool. A pool's sum includes only short tasks.
+        queued: Number of queued tasks for each `HandlerKind` that has any.
+        isolated: Each `HandlerKind` with queued tasks that need a process to themselves, outside their profile's pool.
         tokens: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.
-        gathering: Number of tasks of each `Work` that wait for their batch to fill. They are not in `queued`.
+        gathering: Number of tasks of each `HandlerKind` that wait for their batch to fill. They are not in `queued`.
     """
 
     pools: Mapping[Hashable, PoolState] = {}
     loads: Mapping[Hashable, int] = {}
-    queued: Sequence[tuple[Work, int]] = ()
-    isolated: Sequence[Work] = ()
+    queued: Sequence[tuple[HandlerKind, int]] = ()
+    isolated: Sequence[HandlerKind] = ()
     tokens: Mapping[str, int] = {}
     is_accepting: bool = False
     revision: int = 0
-    gathering: Mapping[Work, int] = {}
+    gathering: Mapping[HandlerKind, int] = {}
 
     def may_have_more_room_than(self, earlier: Snapshot) -> bool:
         """Return whether anything has changed, apart from short tasks that arrived or ended."""

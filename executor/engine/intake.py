@@ -23,7 +23,7 @@ from operator import itemgetter
 from typing import TypeVar
 
 from quorate.executor.capacity.admission import Capacity
-from quorate.executor.capacity.snapshot import Profile, Snapshot, Work
+from quorate.executor.capacity.snapshot import HandlerKind, Profile, Snapshot
 from quorate.executor.errors import ExecutorError, ExecutorFull, ExecutorStopped
 from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.task import Lane, Task
@@ -33,7 +33,7 @@ COMMANDS_MAX = 10_000
 ANSWER_S = 10.0  # one turn of the owner thread takes milliseconds
 WAIT_SLICES = 20  # the timeout is split into this many waits, so that a suspended machine uses up only one
 
-_WORK = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
+_HANDLER_KIND = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
 _CLOSED = Snapshot()  # an empty snapshot, which admits no tasks
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ class Intake:
         self._unaccounted = 0  # tasks offered since the rooms were last computed
         self._snapshot = _CLOSED
         # For each unaccounted offer, oldest first: its number of tasks, and that number by (handler, kind).
-        self._offers: deque[tuple[int, list[tuple[Work, int]]]] = deque()
+        self._offers: deque[tuple[int, list[tuple[HandlerKind, int]]]] = deque()
         self.is_open = False
         self._is_signaled = False
         self._owner: threading.Thread | None = None
@@ -100,7 +100,7 @@ class Intake:
         """Queue and count an offer, and wake the owner thread. The caller holds the lock."""
         self.held += len(tasks)
         self._unaccounted += len(tasks)
-        counts = [(_WORK(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_WORK, tasks)).items())
+        counts = [(_HANDLER_KIND(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_HANDLER_KIND, tasks)).items())
         if isinstance(tasks, CheckRequests):
             counts = [((check_name(handler), kind), count) for (handler, kind), count in counts]
         self._offers.append((len(tasks), counts))

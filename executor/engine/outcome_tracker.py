@@ -1,17 +1,20 @@
 """Produces exactly one outcome per accepted task, from the reports and exits of runners.
 
-A *runner* is a worker process or remote worker, and its *source* is the code that it has loaded, such as a plugin. A
-task is identified by the caller's `seq` and, while it is in a runner, by the scheduler's `number`. Parameters named
-`runner` hold a runner's ID. To *recall* a task is to ask its runner to give it back if it has not started. The status
-RETURNED means that a task never started.
+A *runner* is a worker process or remote worker. When it reports that tasks have ended, or exits, the tracker removes
+those tasks from the scheduler and records their outcomes. The scheduler gives up each task only once, so duplicate and
+late results are ignored. Outcomes are recorded before statistics are updated, so that a bug in the statistics cannot
+lose an outcome.
 
-The scheduler releases each task from its runner only once, so duplicate and late results are ignored. A cancelled task
-gets its actual outcome: if it finished first, it is done. Outcomes are recorded before statistics are updated, so that
-a bug in the statistics cannot lose an outcome.
+The caller can *take back* a task, by cancelling or withdrawing it. A queued task then ends immediately. A task that is
+already in a runner is *recalled*: the runner is asked to give it back if it has not started. If it finished first, it
+gets its actual outcome. The status RETURNED means that a task never started.
 
 Some tasks run under a *lease*, a time-limited right to run on this node. The outcome of such a task guarantees that its
 code has stopped, so that the task can run elsewhere. If a runner cannot stop its thread or coroutine and *abandons* it,
 the outcome is held back until that code stops or the runner exits.
+
+A task is identified by the caller's `seq` and, while it is in a runner, by the scheduler's `number`. Parameters named
+`runner` hold a runner's ID. A runner's `Source` is the handler code that it has loaded, such as a plugin.
 """
 
 from __future__ import annotations
@@ -82,7 +85,7 @@ class OutcomeTracker:
         self._reports_done_separately = separate_done
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
-        self.asked = 0  # total number of checks
+        self.asked = 0  # total number of finished checks (see `expect_check`)
         self.is_watching = False
         self.reports: list[RunReport] = []
         self.deaths: deque[Death] = deque(maxlen=DEATHS_MAX)

@@ -1,17 +1,19 @@
-"""Classifies one handler and kind as CPU-bound or I/O-bound, and as short or long.
+"""Classifies a handler's tasks as CPU-bound or I/O-bound, and as short or long, from measured runs.
 
-The result is a *label*, which selects the queue (*lane*) for the tasks. A *kind* is a named subset of a handler's
-tasks. The *cutoff* is the highest p95 run time that counts as short, and an *overrun* is a run that takes more than
-twice the cutoff. A *sample* is the measurement of one run, and a coroutine's *step* is the time between two awaits.
+The result is called a *label*, and selects the queue in which the tasks wait. There is one classifier for each handler
+and *kind*, a named subset of the handler's tasks. Its input is *samples*, each the measurement of one run.
+
+Short or long: tasks are short if their p95 run time is at most the *cutoff*, which the caller supplies. A single run
+that takes more than twice the cutoff is an *overrun*, and three overruns within 100 runs make the tasks long.
+
+CPU or I/O: the CPU time is compared with the time spent blocked. Comparing it with the wall time would mislead: next to
+a busy thread in the same process, pure computation shows a ratio of 0.3 and native code 0.05. A coroutine counts as
+I/O-bound until it blocks its event loop, that is, until its *steps* from one await to the next take too long.
 
 A label starts as provisional. It is *settled* after 50 samples, or after 10 samples that total 10 s or represent 100
 runs. Three overruns also settle it as long. It then changes with hysteresis: to long immediately, to short only after
-minutes, and between CPU and I/O only after three 30 s windows agree. A wrong "short" delays other tasks, whereas a
-wrong "long" delays only the handler's own.
-
-The ratio of CPU time to wall time alone would mislead: next to a busy thread in the same process, pure computation
-shows 0.3 and native code 0.05. CPU time is therefore compared with the time spent blocked. A coroutine counts as
-I/O-bound until it blocks its event loop.
+minutes, and between CPU and I/O only after three 30 s windows agree. The change to long is the fastest because a wrong
+"short" delays other tasks, whereas a wrong "long" delays only the handler's own.
 """
 
 from __future__ import annotations
@@ -37,15 +39,17 @@ OVERRUN_SHARE = OVERRUNS / OVERRUNS_AMONG
 # Fewer overruns suffice while the label is provisional: they are a larger share of the runs, and there may be no slot
 # for a third run until they end.
 PROVISIONAL_OVERRUNS = 2
-CALM_S, CALM_SAMPLES = 300.0, 50  # required before a long handler becomes short again
-CALM_SHARE = 0.005  # well below OVERRUN_SHARE, or the label would immediately change back to long
+CALM_S, CALM_SAMPLES = 300.0, 50  # a long handler must look short (calm) for this long to become short again
+# The share of overruns that a calm period may have. It is well below `OVERRUN_SHARE`, or the label would immediately
+# change back to long.
+CALM_SHARE = 0.005
 OVERRUN_EXPIRY_S = 600.0  # an overrun whose end was never reported is forgotten after this time
 UNBATCHED_S = 10.0  # tasks are not batched for this long after an overrun
 
 WINDOW_S, WINDOW_SAMPLES, WINDOWS = 30.0, 10, 3  # this many windows must agree on a change between CPU and I/O
 
 STEP_S = 0.020  # a longer coroutine step counts as blocking the event loop
-SLOW_STEPS, SLOW_STEPS_AMONG = 2, 100
+SLOW_STEPS, SLOW_STEPS_AMONG = 2, 100  # 2 runs with such a step within 100 runs move a coroutine out of the loop
 # Consecutive quick runs after which a coroutine returns to the event loop. The number doubles with each return.
 QUICK_RUNS = 300
 

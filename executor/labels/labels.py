@@ -1,15 +1,20 @@
-"""Determines the lane, the type of runner (`Form`) and the batch size for each handler and kind.
+"""Decides from measured run times where and how each handler's tasks are run.
 
-The scheduler reports run times here. `classifier.py` turns them into a *label*: short or long, CPU-bound or I/O-bound.
-A label is *provisional* at first, and *settled* after enough runs. Each of the four combinations has its own queue, a
-*lane*. A *kind* is a named subset of a handler's tasks, and each handler and kind has a *row* of measurements. A
-*runner* is a worker process, which runs one task at a time, or many in threads or in an event loop.
+Tasks are measured separately for each handler and *kind*, a named subset of the handler's tasks. The scheduler reports
+run times here, and they are kept in one *row* per handler and kind. `classifier.py` turns a row into a *label*: short
+or long, and CPU-bound or I/O-bound. A label is *provisional* at first, and *settled* after enough runs.
 
-A *batch* is a group of tasks that is sent to a runner together. A *batch handler* also runs them in a single call.
+From the label and the handler's declaration, `Labels` answers three questions:
+
+- `lane`: in which of the four queues (*lanes*) do the tasks wait? There is one for each possible label.
+- `form`: which type of worker process (*runner*) takes them? It runs one task at a time, or many in threads or in an
+  event loop.
+- `batch_tasks`: how many are sent to a runner together? This does not apply to a *batch handler*, which runs many tasks
+  in a single call and declares its own size.
 
 The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
-other nodes (`set_peer_labels`), a provisional local label, or the default. The default is io-short for
-coroutines and otherwise cpu-short, where timing is exact.
+other nodes (`set_peer_labels`), a provisional local label, or the default. The default is io-short for coroutines and
+otherwise cpu-short, where timing is exact.
 """
 
 from __future__ import annotations

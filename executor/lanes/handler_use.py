@@ -79,11 +79,11 @@ class HandlerUse:
             self.running += tasks
             queue.running += tasks
 
-    def ended(self, queue: HandlerQueue, form: Form, tasks: int, *, is_whole: bool) -> None:
-        """Record that tasks have ended. `is_whole` means that they were the last of their batch."""
-        queue.batches -= is_whole
+    def ended(self, queue: HandlerQueue, form: Form, tasks: int, *, is_over: bool) -> None:
+        """Record that tasks have ended. `is_over` means that they were the last of their batch."""
+        queue.batches -= is_over
         if form is not Form.PROCESS:
             self.running -= tasks
             queue.running -= tasks
-        elif is_whole:
+        elif is_over:
             self.running -= 1

@@ -1,21 +1,23 @@
-"""A pool: the runners of one handler source and one type (`Form`), their slots, and which runner is used next.
+"""A pool: a group of equivalent worker processes (*runners*), their slots, and which runner is used next.
 
-A *runner* is a worker process, and a *source* is the code that it loads, such as a plugin. The `Form` says whether a
-runner runs one task at a time, or many in threads or in an event loop. Tasks wait in *lanes*, one for each combination
-of short or long and CPU-bound or I/O-bound. A runner for long tasks is *reniced* to a lower CPU priority.
+The runners of a pool have loaded the same *source* of handlers, such as a plugin. They also have the same `Form`: they
+run one task at a time, or many in threads or in an event loop. Each slot of a runner runs one batch of tasks. A
+`Form.PROCESS` pool has one runner per slot, plus one that is kept ready.
 
-A slot runs one batch of tasks. Tasks are short, long, or *unknown* if their handler has not been measured yet. A batch
-is *brief* if it takes only a few milliseconds.
+The pool keeps long tasks from delaying short ones. Tasks wait in separate *lanes*, one for each combination of short or
+long and CPU-bound or I/O-bound, and the slots are divided as follows:
 
-- `slots` (W) is the base number of slots, of which `reserve` (R) are kept free of long tasks.
-- `spares` are added while more than W - R long tasks run, which happens when short tasks turn out to be long. They
-  restore the reserve immediately. Their number is derived from the running tasks, so it falls as long tasks end.
+- `slots` is the base number. Long tasks may not use `reserve` of them.
+- `spares` are extra slots, added when short tasks turn out to be long and so occupy the reserve. Their number is
+  derived from the running tasks, so it falls as long tasks end.
 - `lent` slots belong to tasks that are waiting for other tasks, and may be used in the meantime.
 
-A `Form.PROCESS` pool has one runner per slot, plus one that is kept warm.
+A task is *unknown* if its handler has not been measured yet. It may be long, so only a few such tasks, called *probes*,
+may run in the reserve. A process that gets a long task is *reniced* to a lower CPU priority.
 
-Each source has its own W and R, so other sources cannot block its short tasks. Long tasks in processes compete for
-cores, so their limit applies to all sources together. Each source may always run one long task, so that none starves.
+Each source has its own slots and reserve, so other sources cannot block its short tasks. Long tasks in processes
+compete for cores, so their limit applies to all sources together. Each source may always run one long task, so that
+none starves.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ SPARES_MIN = 4  # lowest cap on spare slots, even on a small machine, because th
 LENT_MAX = 64  # each lent slot can cost a process
 SLOTS_PER_PROBE = 10  # at most one slot in ten is used to probe unknown handlers in the reserve
 MEMORY_SHARE_TO_GROW = 0.6  # above this fraction of the memory limit, no I/O processes are added
-BATCHES_PER_SLOT_MAX = 2  # a slot may have one brief batch running and one queued behind it
+BATCHES_PER_SLOT_MAX = 2  # a brief batch, which takes only milliseconds, may have another queued behind it
 
 
 @dataclass(slots=True)

@@ -1,12 +1,15 @@
-"""Creates and maintains the scheduler's pools of runners.
+"""Creates and maintains the scheduler's pools of *runners*, which are worker processes or remote workers.
 
-A *runner* is a worker process or remote worker, and a *draining* one finishes its tasks and exits. A *pool* holds the
-runners of one *source* (handler code, such as a plugin) and one *form* (one task at a time, threads or an event loop).
-Its *reserve* is the number of slots that long tasks may not use. `Labels` classifies handlers as short or long.
+Each *source* of handler code, such as a plugin, gets one *pool* for each `Form` of runner: one task at a time, threads
+or an event loop. `Upkeep` then keeps each pool fit for its workload:
 
-It updates each pool's reserve for short tasks, applies the operator's limits, and replaces runners that have grown too
-large or reached `recycle_after`. `sizing.py` chooses the size of I/O pools, and `staffing.py` starts and drains runners
-to match. Instructions are appended to the scheduler's list `out`, and decisions are logged with their reasons.
+- It updates the pool's *reserve*, the number of slots that are kept for short tasks.
+- It applies the operator's limits, and adapts the concurrency limit of each queue of I/O-bound tasks.
+- It replaces runners that have grown too large or reached `recycle_after`. Such a runner is *drained*: it finishes its
+  tasks and exits.
+
+`sizing.py` chooses the size of I/O pools, and `staffing.py` starts and drains runners to match. Nothing here does I/O.
+Instructions are appended to the scheduler's list `out`, and decisions are logged with their reasons.
 """
 
 from __future__ import annotations
@@ -293,6 +296,6 @@ class Upkeep:
             )
 
     def _update_label_slots(self) -> None:
-        """Pass the slot counts to the labels, which use them to choose the cutoffs."""
+        """Pass the slot counts to `Labels`, which uses them to choose the run time from which a task counts as long."""
         self._labels.resize(Resource.CPU, max((pool.slots for pool in self._process_pools), default=1))
         self._labels.resize(Resource.IO, sum(pool.slots for pool in self._sizings if pool.is_used))

@@ -1,16 +1,23 @@
-"""The executor's queued tasks, in one queue per handler and kind.
+"""Holds the executor's queued tasks, and decides which queues may start one.
 
-A *kind* is an optional name for a subset of a handler's tasks. Their *label*, learned from measured runs, assigns them
-to one of four *lanes*: CPU or I/O, short or long. A queue is *unknown* until enough runs have been measured. A *pool*
-is a group of *runners* (worker processes or remote workers) with the same code and the same *form*: one task at a time,
-threads or an event loop. A `Batch` is a group of tasks that is sent to one worker slot.
+There is one queue for each handler and *kind*, which is an optional name for a subset of the handler's tasks. The
+scheduler adds tasks with `offer`, asks `next_startable` for a queue whenever a worker slot is free, and reports back
+with `batch_sent` and `tasks_ended`. A `Batch` is a group of tasks that is sent to one slot together.
 
-The backlog puts each queue in the pool and lane that its label selects, and enforces pauses, concurrency limits and
-rate limits. Tasks that may have crashed a worker go to a separate queue with `alone` set, which isolates them.
+Each queue belongs to a *pool*, a group of equivalent workers (*runners*). Within that pool it is in one of four
+*lanes*: CPU-bound or I/O-bound, and short or long. Measured runs give each handler and kind a *label*, which selects
+both the pool and the lane. When the label changes, the whole queue moves. A queue is *unknown* until enough runs have
+been measured.
 
-A queue moves as a whole when its label changes. A queue whose handler is paused or at a limit is *blocked* when the
-scheduler reaches it, and then costs nothing until it is released. A *batch handler* takes many tasks in one call, and
-its queue is also blocked while it waits for a batch to fill.
+The backlog also enforces pauses, concurrency limits and rate limits. When it is a queue's turn but its handler may not
+start a task, the queue is *blocked*: it is set aside, and costs nothing until it is unblocked.
+
+Two cases get special treatment:
+
+- A *batch handler* takes many tasks in one call. Its queue is also blocked while it is *gathering*, that is, waiting
+  for enough tasks to fill a call.
+- Tasks that may have crashed a worker go to a second queue of their handler and kind, which has `alone` set. They run
+  in a process of their own or, for a batch handler, in smaller calls.
 """
 
 from __future__ import annotations
@@ -39,25 +46,27 @@ _BUCKET_KEY = itemgetter(*(Task._fields.index(name) for name in ("handler", "kin
 
 
 class Backlog:
-    """The executor's queues. `Sender` reads `uses`, `pools` and their lanes directly.
+    """The executor's queues. `Sender` reads `usage_by_handler`, `pools` and their lanes directly.
 
     Attributes:
-        uses: The limits and running tasks of each handler that has a queue.
+        usage_by_handler: The limits and running tasks of each handler that has a queue.
         rates: Task starts per second by handler: the lower of the operator's and the declared rate limit.
-        lane_running: The number of running tasks in each lane. A batch in a `Form.PROCESS` runner counts once.
-        means: The mean run time of the tasks that recently arrived in each lane.
-        loads: How much of a worker slot the sent tasks occupy, in units of which `SLOT` is a whole slot. It is summed
-            by handler, by `(handler, kind)`, by `(lane,)` and, for short tasks only, by pool.
-        needs_runners: An unused pool has received a queue.
+        lane_running: The number of running tasks in each lane. A `Form.PROCESS` runner runs one task at a time, so a
+            batch there counts as one.
+        lane_means: The mean run time of the tasks that recently arrived in each lane.
+        loads: How many worker slots the sent tasks occupy, where the value `SLOT` stands for one slot. Admission
+            control reads it. Each batch is added under four keys: its handler, `(handler, kind)`, `(lane,)` and, if it
+            is short, its pool.
+        needs_runners: Set when an unused pool receives a queue, so that the scheduler starts the pool's runners.
         unproven: Handlers whose newly deployed version may still be rolled back. They are treated as unknown, so only
             a few tasks run at a time.
     """
 
     def __init__(self, labels: Labels, handlers: Mapping[str, Handler], pools: Pools, limits: Limits) -> None:
         self.pools = pools
-        self.uses: dict[str, HandlerUse] = {}
+        self.usage_by_handler: dict[str, HandlerUse] = {}
         self.lane_running = dict.fromkeys(Lane, 0)
-        self.means = {lane: LaneMean() for lane in Lane}
+        self.lane_means = {lane: LaneMean() for lane in Lane}
         self.loads: dict[Hashable, int] = {}
         self.limits = limits
         self.rates: Mapping[str, float] = {}
@@ -67,9 +76,9 @@ class Backlog:
         self._handlers = handlers
         self._queues: dict[tuple[str, str, bool], HandlerQueue] = {}  # by handler, kind and `alone`
         self._pool_of: dict[HandlerQueue, Pool] = {}
-        # These two dicts are ordered sets, and may contain other queues too.
-        self._waiting: dict[HandlerQueue, None] = {}  # includes every queue that has tasks
-        self._batched: dict[HandlerQueue, None] = {}  # includes every queue of a batch handler
+        # These two dicts serve as ordered sets. They are cleaned up lazily, so they may also hold stale entries.
+        self._non_empty: dict[HandlerQueue, None] = {}  # includes every queue that has tasks
+        self._batch_handler_queues: dict[HandlerQueue, None] = {}  # includes every queue of a batch handler
 
     # Adding and removing tasks.
 
@@ -85,19 +94,19 @@ class Backlog:
         for (handler, kind, level), bucket in buckets.items():
             queue = self._queue(handler, kind, alone=False, now=now)
             if not queue.form.is_single or queue.batching is not None:
-                # These tasks would share a process or a call, so isolate those that may have crashed one. Every attempt
-                # without a reported outcome counts as a death, because it may have killed its node.
-                lost_max = DEATHS_BEFORE_ISOLATION if queue.batching is None else 1
-                isolated = [task for task in bucket if lost_attempts(task) >= lost_max]
+                # These tasks would share a process or a call, so isolate those that may have crashed a worker. A lost
+                # attempt is one without a reported outcome. It counts as a death, because it may have killed its node.
+                isolate_at = DEATHS_BEFORE_ISOLATION if queue.batching is None else 1
+                isolated = [task for task in bucket if lost_attempts(task) >= isolate_at]
                 if isolated:
                     self._add(self._queue(handler, kind, alone=True, now=now), isolated, level, now)
-                    bucket = [task for task in bucket if lost_attempts(task) < lost_max]
+                    bucket = [task for task in bucket if lost_attempts(task) < isolate_at]
             if bucket:
                 self._add(queue, bucket, level, now)
 
     def _add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
         self._lane(queue).add(queue, tasks, level, now)
-        self._waiting[queue] = None
+        self._non_empty[queue] = None
         self._count_arrivals(queue, len(tasks))
 
     def _count_arrivals(self, queue: HandlerQueue, tasks: int) -> None:
@@ -106,20 +115,20 @@ class Backlog:
         work_s = tasks * (MEAN_UNKNOWN_S if mean_s is None else mean_s)
         self._pool_of[queue].arrivals.add(work_s, is_long=queue.lane.is_long)
         if mean_s is not None:
-            self.means[queue.lane].add(tasks, mean_s)
+            self.lane_means[queue.lane].add(tasks, mean_s)
 
     def put_back(self, tasks: list[Task], queued_s: float, now: float, *, alone: bool) -> None:
         """Requeue tasks of one batch, in their original order, that were sent but never started."""
         first = tasks[0]
         queue = self._queue(first.handler, first.kind, alone=alone, now=now)
         self._lane(queue).put_back(queue, tasks, first.level, queued_s, now)
-        self._waiting[queue] = None
+        self._non_empty[queue] = None
 
     def waiting(self) -> Collection[HandlerQueue]:
         """Return the queues that have tasks."""
-        if self._waiting:
-            self._waiting = {queue: None for queue in self._waiting if queue.queued}
-        return self._waiting
+        if self._non_empty:
+            self._non_empty = {queue: None for queue in self._non_empty if queue.queued}
+        return self._non_empty
 
     def trim(self, queue: HandlerQueue, keep: int, now: float) -> list[Task]:
         """Remove and return all but the first `keep` tasks.
@@ -127,7 +136,8 @@ class Backlog:
         Tasks from `Executor.submit`, which have a negative `seq`, stay because no other executor can run them.
         """
         position = count()
-        # The next batch must not wait to fill again, or other handlers could take the slot during every wait.
+        # A batch handler's next call must not wait for more tasks again, or other handlers could take the free slot
+        # during every wait.
         queue.has_waited = queue.batching is not None
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
@@ -150,36 +160,39 @@ class Backlog:
 
     # Starting tasks.
 
-    def best(self, lane: LaneQueue, now: float, *, unknown: bool, probe: bool = False) -> QueueKey | None:
-        """Return the heap key of the lane's next queue that may start a task, and block those that are at a limit.
+    def next_startable(self, lane: LaneQueue, now: float, *, unknown: bool, probe: bool = False) -> QueueKey | None:
+        """Return the lane's heap entry for the next queue that may start a task. Block the queues ahead of it.
 
-        `unknown` chooses between the unknown and the known queues. With `probe`, skip queues that have running tasks.
+        `unknown` chooses between the unknown and the known queues. `probe` skips queues that have running tasks. It is
+        set when an unknown task is to start in a slot that is reserved for short tasks.
         """
         while True:
-            key = lane.best(unknown=unknown, is_eligible=self._is_idle if probe else None)
+            key = lane.best(unknown=unknown, is_eligible=self._has_nothing_running if probe else None)
             if key is None:
                 return None
             queue = key[QUEUE]
-            use = self.uses[queue.handler]
-            if use.free(queue) <= 0:
-                use.has_blocked_queue = True
+            usage = self.usage_by_handler[queue.handler]
+            if usage.free(queue) <= 0:
+                usage.has_blocked_queue = True
                 lane.block(queue)
                 continue
             return key
 
-    def gather(self, now: float) -> None:
-        """Hold back the batches that are still filling, and release those that are full or have waited long enough."""
-        for queue in self._batched:
+    def update_gathering(self, now: float) -> None:
+        """Update which batch handlers' queues are gathering, and unblock those that are full or have waited enough."""
+        for queue in self._batch_handler_queues:
             queue.gather(now)
             if queue.is_blocked and not queue.is_gathering:
-                self.release_handler(queue.handler, now)
+                self.unblock_handler(queue.handler, now)
 
     @property
     def gathers_until_s(self) -> float:
         """The time at which the next batch stops waiting for more tasks, or infinity if none is waiting."""
-        if not self._batched:
+        if not self._batch_handler_queues:
             return math.inf
-        return min((queue.gathers_until_s for queue in self._batched if queue.is_gathering), default=math.inf)
+        return min(
+            (queue.gathers_until_s for queue in self._batch_handler_queues if queue.is_gathering), default=math.inf
+        )
 
     def lane_free(self, lane: Lane) -> int:
         """Return how many more tasks the operator's limits allow in this lane."""
@@ -190,33 +203,34 @@ class Backlog:
             return UNLIMITED
         return limits.lanes.get(lane, UNLIMITED) - self.lane_running[lane]
 
-    def began(self, batch: Batch, tasks: int) -> None:
+    def batch_sent(self, batch: Batch, tasks: int) -> None:
         """Count `tasks` tasks of a batch that was just sent as running."""
         queue = batch.queue
-        self.uses[queue.handler].began(queue, batch.form, tasks)
+        self.usage_by_handler[queue.handler].began(queue, batch.form, tasks)
         self.lane_running[batch.lane] += 1 if batch.form is Form.PROCESS else tasks
         if batch.is_call:  # the rest of a batch handler's queue may now be too short for a full batch
             queue.gather(batch.sent_s)
 
-    def ended(self, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
+    def tasks_ended(self, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
         """Record that `tasks` tasks of a batch have ended. `is_over` means that they were its last."""
-        use = self.uses[batch.queue.handler]
-        use.ended(batch.queue, batch.form, tasks, is_whole=is_over)
+        usage = self.usage_by_handler[batch.queue.handler]
+        usage.ended(batch.queue, batch.form, tasks, is_over=is_over)
         if batch.form is not Form.PROCESS:
             self.lane_running[batch.lane] -= tasks
         elif is_over:
             self.lane_running[batch.lane] -= 1
-        if use.has_blocked_queue:
-            self.release(use, now)
+        if usage.has_blocked_queue:
+            self.unblock_queues(usage, now)
 
     def update_loads(self, pool: Pool, batch: Batch) -> None:
         """Recompute a batch's share of `loads`.
 
-        Call this after the batch was sent, turned out to be long, had tasks end, or lent its slot out while its task
-        waits for other tasks.
+        Call this when the batch is sent, when it turns out to be long, when some of its tasks end, and when `is_lent`
+        changes. That flag means that its task is waiting for other tasks, and does not need its slot meanwhile.
         """
         is_short = not (batch.is_long or batch.is_unknown or batch.is_lent)
-        # Each unfinished short task takes a fraction of a slot. Any other batch takes a whole slot until it ends.
+        # In a short batch, each of the `left` unfinished tasks takes a fraction of a slot. Any other batch, including a
+        # call of a batch handler, takes a whole slot until its last task ends.
         load = batch.left * batch.task_load if is_short and not batch.is_call else min(batch.left, 1) * SLOT
         pool_load = load if is_short else 0
         change, queue, loads = load - batch.load, batch.queue, self.loads
@@ -230,32 +244,32 @@ class Backlog:
                 loads[key] = total
         batch.load, batch.pool_load = load, pool_load
 
-    def release(self, use: HandlerUse, now: float) -> None:
+    def unblock_queues(self, usage: HandlerUse, now: float) -> None:
         """Unblock those of a handler's queues that may start tasks again."""
-        use.has_blocked_queue = False
-        for queue in use.queues:
+        usage.has_blocked_queue = False
+        for queue in usage.queues:
             if queue.is_blocked:
-                if use.free(queue) > 0:
+                if usage.free(queue) > 0:
                     self._lane(queue).unblock(queue, now)
                 else:
-                    use.has_blocked_queue = True
+                    usage.has_blocked_queue = True
 
-    def release_handler(self, handler: str, now: float) -> None:
+    def unblock_handler(self, handler: str, now: float) -> None:
         """Recheck a handler's blocked queues after one of its limits has changed."""
-        use = self.uses.get(handler)
-        if use is not None and use.has_blocked_queue:
-            self.release(use, now)
+        usage = self.usage_by_handler.get(handler)
+        if usage is not None and usage.has_blocked_queue:
+            self.unblock_queues(usage, now)
 
     @staticmethod
-    def _is_idle(queue: HandlerQueue) -> bool:
+    def _has_nothing_running(queue: HandlerQueue) -> bool:
         return queue.batches == 0
 
     # Labels and limits.
 
     def relabel(self, handler: str, kind: str, now: float) -> None:
         """Move queues to the pool and lane of their current label. The kind "" selects all of the handler's queues."""
-        use = self.uses.get(handler)
-        for queue in () if use is None else tuple(use.queues):
+        usage = self.usage_by_handler.get(handler)
+        for queue in () if usage is None else tuple(usage.queues):
             if kind not in ("", queue.kind):
                 continue
             self._update_batching(queue)
@@ -274,10 +288,13 @@ class Backlog:
                     self._count_arrivals(queue, queue.queued)
             self.update_known(queue, now)
 
-    def settle(self, now: float) -> None:
-        """Relabel all queues after code was added or removed, or a runner is ready. Queues of removed handlers stay."""
-        self.tune(self.limits, now)  # a new version of a handler may declare other limits
-        for handler in self.uses.keys() & self._handlers.keys():
+    def relabel_all(self, now: float) -> None:
+        """Relabel all queues after handler code was added or removed, or a runner became ready.
+
+        The queues of removed handlers stay where they are.
+        """
+        self.set_limits(self.limits, now)  # a new version of a handler may declare other limits
+        for handler in self.usage_by_handler.keys() & self._handlers.keys():
             self.relabel(handler, "", now)
 
     def update_known(self, queue: HandlerQueue, now: float) -> None:
@@ -297,33 +314,33 @@ class Backlog:
     def pool_of(self, queue: HandlerQueue) -> Pool:
         return self._pool_of[queue]
 
-    def tune(self, limits: Limits, now: float) -> None:
+    def set_limits(self, limits: Limits, now: float) -> None:
         """Apply new limits from the operator. Where a handler also declares a limit, the lower one applies."""
         declared = {name: each.max_rate for name, each in self._handlers.items() if each.max_rate is not None}
         operator_rates = {name: min(rate, declared.get(name, rate)) for name, rate in (limits.rates or {}).items()}
         self.limits, self.rates = limits, declared | operator_rates
-        for use in self.uses.values():
-            self._apply_limits(use)
-            self.release(use, now)
+        for usage in self.usage_by_handler.values():
+            self._apply_limits(usage)
+            self.unblock_queues(usage, now)
 
-    def fill(self, now: float) -> None:
+    def refill_tokens(self, now: float) -> None:
         """Refill the token buckets of rate-limited handlers, and unblock their queues."""
         for name in self.rates:
-            use = self.uses.get(name)
-            if use is not None:
-                use.fill(now)
-                if use.has_blocked_queue:
-                    self.release(use, now)
+            usage = self.usage_by_handler.get(name)
+            if usage is not None:
+                usage.fill(now)
+                if usage.has_blocked_queue:
+                    self.unblock_queues(usage, now)
 
-    def _apply_limits(self, use: HandlerUse) -> None:
-        handler = self._handlers.get(use.name)
+    def _apply_limits(self, usage: HandlerUse) -> None:
+        handler = self._handlers.get(usage.name)
         declared = None if handler is None else handler.max_running
-        operator_limit = None if self.limits.handlers is None else self.limits.handlers.get(use.name)
-        use.limit = min(
+        operator_limit = None if self.limits.handlers is None else self.limits.handlers.get(usage.name)
+        usage.limit = min(
             UNLIMITED if declared is None else declared, UNLIMITED if operator_limit is None else max(0, operator_limit)
         )
-        use.is_paused = use.name in self.limits.paused_handlers
-        use.rate = self.rates.get(use.name)
+        usage.is_paused = usage.name in self.limits.paused_handlers
+        usage.rate = self.rates.get(usage.name)
 
     # Queues.
 
@@ -334,17 +351,17 @@ class Backlog:
         """Drop queues that have been idle for `QUEUE_IDLE_S`, and the `HandlerUse` of handlers without queues."""
         for key, queue in list(self._queues.items()):
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S and not queue.has_waited:
-                use = self.uses[queue.handler]
+                usage = self.usage_by_handler[queue.handler]
                 # Drop nothing while the token bucket is empty: a new one would be full, and exceed the rate limit.
-                if use.running == 0 and (use.rate is None or use.tokens >= 1):
+                if usage.running == 0 and (usage.rate is None or usage.tokens >= 1):
                     del self._queues[key], self._pool_of[queue]
-                    self._batched.pop(queue, None)
-                    use.queues.remove(queue)
-                    if not use.queues:
-                        del self.uses[queue.handler]
+                    self._batch_handler_queues.pop(queue, None)
+                    usage.queues.remove(queue)
+                    if not usage.queues:
+                        del self.usage_by_handler[queue.handler]
         used = set(self._pool_of.values())
         for pool in self.pools.values():
-            # A warm pool keeps all its runners even without queues.
+            # A warm pool starts its runners before any task arrives, so it keeps them even without queues.
             pool.is_used = pool in used or (pool.is_warm and pool.is_wanted)
 
     def _queue(self, handler: str, kind: str, *, alone: bool, now: float) -> HandlerQueue:
@@ -359,20 +376,20 @@ class Backlog:
             self._update_batching(queue)
             self._queues[handler, kind, alone] = queue
             self._activate(pool)
-            use = self.uses.get(handler)
-            if use is None:
-                use = self.uses[handler] = HandlerUse(handler)
-                self._apply_limits(use)
-                if use.rate:
-                    use.fill(now)  # the first call fills the bucket, so it must precede the first start
-            use.queues.append(queue)
+            usage = self.usage_by_handler.get(handler)
+            if usage is None:
+                usage = self.usage_by_handler[handler] = HandlerUse(handler)
+                self._apply_limits(usage)
+                if usage.rate:
+                    usage.fill(now)  # start with a full token bucket
+            usage.queues.append(queue)
         queue.used_s = now
         return queue
 
     def _update_batching(self, queue: HandlerQueue) -> None:
         queue.batching = self._labels.batching(queue.handler)
         if queue.batching is not None:
-            self._batched[queue] = None
+            self._batch_handler_queues[queue] = None
 
     def _activate(self, pool: Pool) -> None:
         """Mark a pool as in use, so that the scheduler starts its runners."""
@@ -404,6 +421,6 @@ class Backlog:
 def _should_stay(current: Pool, target: Pool) -> bool:
     """Return whether a queue should stay in its `current` pool because `target` has no ready runner yet.
 
-    That runner's imports may take seconds. `Backlog.settle` moves the queue once it is ready.
+    That runner's imports may take seconds. `Backlog.relabel_all` moves the queue once it is ready.
     """
     return current.source is target.source and any(current.ready()) and not any(target.ready())

@@ -2,16 +2,23 @@
 
 It does no I/O. The executor's main loop reports events to it, and then carries out its `instructions`.
 
-A *runner* is a worker process or a remote worker. It loads one *source* (a set of handlers that are deployed together)
-and has a *form*: it runs tasks one at a time, in threads or in an event loop. Each source has one *pool* of runners per
-form. Each pool has four *lanes* (CPU or I/O, short or long), which hold the queues of handlers. A handler's *label* is
-the lane that was learned from its measured runs. A *batch* is a group of tasks that is sent to one worker slot.
+Tasks run in *runners*, which are worker processes or remote workers. A runner loads one *source*, a set of handlers
+that are deployed together. Its *form* says how it runs tasks: one at a time, in threads or in an event loop. The
+runners with the same source and form are a *pool*.
 
-`backlog` holds the queued tasks, `sender` chooses the next batch, `overrun_watch` inspects running tasks, and `Upkeep`
-decides the numbers of runners and slots. They share one list of instructions.
+Queued tasks wait in one of their pool's four *lanes*: CPU-bound or I/O-bound, and short or long. The lane is learned
+from a handler's measured runs, and the result is called its *label*. Tasks leave a lane in *batches*, each of which is
+sent to one slot of a runner.
 
-In this module, `runner` is a runner's number, `load` is the scheduler's record of that runner, and `number` identifies
-a task while it is in a runner.
+`Scheduler` mostly routes each event to its parts, which append to one shared list of instructions:
+
+- `Backlog` holds the queued tasks and enforces the limits.
+- `Sender` chooses the next batch for each free slot.
+- `OverrunWatch` looks for running tasks that take too long.
+- `Upkeep` decides how many runners and slots each pool has.
+
+In this module, `runner` is a runner's ID, and `record` is what the scheduler knows about that runner. A `number`
+identifies a task while it is in a runner.
 """
 
 from __future__ import annotations
@@ -66,20 +73,22 @@ class Scheduler:
     ) -> None:
         self.labels = labels
         self._log = DecisionLog()
-        self._out: list[Instruction] = []
-        self._upkeep = Upkeep(labels, handlers, self._log, self._out, self._next_runner, workers=workers, cores=cores)
+        self._instructions: list[Instruction] = []
+        self._upkeep = Upkeep(
+            labels, handlers, self._log, self._instructions, self._next_runner, workers=workers, cores=cores
+        )
         self._upkeep.add(source, is_warm=True)
         self.pools = self._upkeep.pools
         self.backlog = Backlog(labels, handlers, self.pools, limits or Limits())
         self.tally = RunTally()
-        self._sender = Sender(labels, self.backlog, self.tally, self._out)
+        self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
         self._sender.uses_admission = uses_admission
         self.view = CapacityView(labels, handlers, self.backlog)
-        self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._out)
+        self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
         self._runner_number = 0
-        self._changed: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
-        self._is_staffed = False  # cleared whenever runners may have to be started or resized
+        self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
+        self._needs_staffing = True  # set whenever runners may have to be started or resized
         self._is_stopping = False
         self._deferred_error: Exception | None = None
         self._refreshed_s = self._sized_s = -1.0
@@ -90,7 +99,7 @@ class Scheduler:
     def add(self, source: Source) -> None:
         """Add a source. It has one runner until it gets tasks, but a new version inherits the old version's size."""
         self._upkeep.add(source, is_warm=False)
-        self._is_staffed = False
+        self._needs_staffing = True
 
     def settle(self, now: float, unproven: Collection[str] | None = None) -> None:
         """Reassign queues after handlers have moved to another source or been removed.
@@ -102,7 +111,7 @@ class Scheduler:
             self.backlog.unproven = unproven
         self._upkeep.activate_needed_pools()
         self.view.revision += 1
-        self.backlog.settle(now)
+        self.backlog.relabel_all(now)
 
     def drop(self, source: Source, now: float) -> None:
         """Drain the runners of a source that no longer provides any handler."""
@@ -123,7 +132,7 @@ class Scheduler:
         runner.state = RunnerState.READY
         self._upkeep.arrived(pool, runner)
         self._runners[runner.number] = pool, runner
-        self.backlog.settle(now)
+        self.backlog.relabel_all(now)
         return runner.number
 
     def resized(self, runner: int, slots: int) -> None:
@@ -135,26 +144,26 @@ class Scheduler:
         """Record that a runner is ready. The handlers that it declared must already be in `handlers`."""
         if runner not in self._runners:
             return
-        pool, load = self._runners[runner]
-        if load.state is RunnerState.STARTING:
-            load.state = RunnerState.READY
+        pool, record = self._runners[runner]
+        if record.state is RunnerState.STARTING:
+            record.state = RunnerState.READY
         pool.failed_starts, pool.start_at_s = 0, 0.0  # the source has loaded, so reset the restart backoff
         self.settle(now)
-        self._is_staffed = False
+        self._needs_staffing = True
 
     def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> None:
         """Remove an exited runner, after its tasks have been reported. `early` means that it never ran a task."""
         if runner not in self._runners:
             return
-        pool, load = self._runners[runner]
-        for batch in list(load.batches):  # normally empty; requeue anything that the caller did not report
+        pool, record = self._runners[runner]
+        for batch in list(record.batches):  # normally empty; requeue anything that the caller did not report
             self.returned(runner, batch.open_numbers(), now)
         del self._runners[runner]
-        last = load.last_ended
-        if last is not None and load.state is RunnerState.READY:  # an unexpected exit; blame the last handler
+        last = record.last_ended
+        if last is not None and record.state is RunnerState.READY:  # an unexpected exit; blame the last handler
             pool.lanes[last.lane].charge(last.queue.handler, DEATH_COST_S)
-        self._upkeep.gone(pool, load, now, early=early, why=why)
-        self._is_staffed = False
+        self._upkeep.gone(pool, record, now, early=early, why=why)
+        self._needs_staffing = True
 
     def heartbeat(
         self, runner: int, rss_bytes: int, probe_s: float, now: float, *, stuck: int = 0, abandoned: int = 0
@@ -166,23 +175,23 @@ class Scheduler:
         """
         if runner not in self._runners:
             return
-        pool, load = self._runners[runner]
-        self._upkeep.heartbeat(pool, load, rss_bytes, probe_s, abandoned, now)
-        if stuck and load.state is not RunnerState.DOOMED:
-            load.state = RunnerState.DOOMED
+        pool, record = self._runners[runner]
+        self._upkeep.heartbeat(pool, record, rss_bytes, probe_s, abandoned, now)
+        if stuck and record.state is not RunnerState.DOOMED:
+            record.state = RunnerState.DOOMED
             why = (
                 "the handler blocked its event loop for 5 s; await the blocking call, or declare the handler without "
                 "async"
             )
-            self._out.append(Kill(runner=runner, number=stuck, status=Status.TIMED_OUT, why=why))
-        self._is_staffed = False
+            self._instructions.append(Kill(runner=runner, number=stuck, status=Status.TIMED_OUT, why=why))
+        self._needs_staffing = True
 
     def retire(self, runner: int, why: str, now: float) -> None:
         """Let a runner finish its tasks and exit."""
         if runner in self._runners:
-            _, load = self._runners[runner]
-            self._upkeep.retire(load, why, now)
-            self._is_staffed = False
+            _, record = self._runners[runner]
+            self._upkeep.retire(record, why, now)
+            self._needs_staffing = True
 
     # Tasks.
 
@@ -193,16 +202,16 @@ class Scheduler:
         """Remove finished tasks and return them in the order of `numbers`, with `None` for an unknown number."""
         if runner not in self._runners:
             return [None] * len(numbers)
-        pool, load = self._runners[runner]
+        pool, record = self._runners[runner]
         # Each group is a batch, those of its tasks that ended (`part`), and whether they were its last.
-        groups = load.close(numbers)
+        groups = record.close(numbers)
         try:
             for batch, part, is_over in groups:
                 if batch is not None:
                     count = len(part) - part.count(None)
-                    load.last_ended = batch
-                    self._sender.ended(pool, load, batch, count, now, is_over=is_over)
-                    self._upkeep.count_finished(load, batch.queue.handler, count, now)
+                    record.last_ended = batch
+                    self._sender.ended(pool, record, batch, count, now, is_over=is_over)
+                    self._upkeep.count_finished(record, batch.queue.handler, count, now)
         except Exception as error:  # `instructions` raises it later, after these tasks have their outcomes
             self._deferred_error = error
             for batch, _, is_over in groups:
@@ -215,14 +224,14 @@ class Scheduler:
         """Requeue tasks that were sent but never started. Return any that an internal error kept out of the queue."""
         if runner not in self._runners:
             return []
-        pool, load = self._runners[runner]
+        pool, record = self._runners[runner]
         displaced: list[Task] = []
-        for batch, part, is_over in reversed(load.close(numbers)):  # each goes to the front, so the oldest is last
+        for batch, part, is_over in reversed(record.close(numbers)):  # each goes to the front, so the oldest is last
             if batch is not None:
                 tasks = [task for task in part if task is not None]
                 self.tally.returned(batch.queue.handler, len(tasks))
                 try:
-                    self._sender.ended(pool, load, batch, len(tasks), now, is_over=is_over)
+                    self._sender.ended(pool, record, batch, len(tasks), now, is_over=is_over)
                     self.backlog.put_back(tasks, batch.queued_s, now, alone=batch.queue.alone)
                 except Exception as error:  # deferred, as in `ended`
                     self._deferred_error = error
@@ -246,19 +255,19 @@ class Scheduler:
             pool = self.backlog.pool_of(queue)
             # True if the queue's adaptive concurrency limit has changed.
             if self._upkeep.measured(pool, queue, samples, count, timed_out, now):
-                self.backlog.release_handler(handler, now)
+                self.backlog.unblock_handler(handler, now)
 
     def inspect_running(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
         """Look for overlong tasks among a runner's running ones, given as `(number, start time)` pairs."""
         if runner in self._runners:
-            pool, load = self._runners[runner]
+            pool, record = self._runners[runner]
             spares, running_long = pool.spares, pool.running_long
-            self._apply_label_changes(self._overrun_watch.inspect_running(pool, load, running, now), now)
+            self._apply_label_changes(self._overrun_watch.inspect_running(pool, record, running, now), now)
             if pool.running_long != running_long:
-                for batch in load.batches:
+                for batch in record.batches:
                     self.backlog.update_loads(pool, batch)
             if pool.spares != spares:
-                self._is_staffed = False
+                self._needs_staffing = True
 
     def take_all(self) -> list[Task]:
         """Remove and return all queued tasks at shutdown. Afterward, no task is sent and no runner is started."""
@@ -269,19 +278,19 @@ class Scheduler:
         """Return `(runner, number)` for each of these tasks that is in a runner. A `seq` is the caller's task ID."""
         return [
             (runner, number)
-            for runner, (_, load) in self._runners.items()
-            for number, task in load.tasks()
+            for runner, (_, record) in self._runners.items()
+            for number, task in record.tasks()
             if task.seq in seqs
         ]
 
     def set_waiting(self, runner: int, number: int, *, waits: bool) -> None:
         """Lend out a task's slot while it waits for other tasks, or reclaim the slot when it continues."""
         if runner in self._runners:
-            pool, load = self._runners[runner]
-            batch = load.find(number)
+            pool, record = self._runners[runner]
+            batch = record.find(number)
             if batch is not None and pool.lend(batch, waits=waits):
                 self.backlog.update_loads(pool, batch)
-                self._is_staffed = False
+                self._needs_staffing = True
 
     # Labels, limits, gauges, time.
 
@@ -294,27 +303,27 @@ class Scheduler:
 
     def label_changes(self) -> list[Label]:
         """Return the labels that have changed since the last call."""
-        changes = list(self._changed.values())
-        self._changed.clear()
+        changes = list(self._changed_labels.values())
+        self._changed_labels.clear()
         return changes
 
     def tune(self, limits: Limits, now: float) -> None:
         """Replace the operator's limits and pauses."""
         self._upkeep.tune(limits)
-        self.backlog.tune(limits, now)
+        self.backlog.set_limits(limits, now)
         self.view.revision += 1
-        self._is_staffed = False
+        self._needs_staffing = True
 
     def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
         """Record memory use, as a fraction of the limit, and CPU pressure, in percent (PSI "some avg10")."""
         self._upkeep.gauges(memory_share, cpu_pressure, now)
-        self._is_staffed = False
+        self._needs_staffing = True
 
     def tick(self, now: float) -> None:
         """Do the periodic work that is due. This may be called at any frequency."""
         self._upkeep.pressure.record_turn(now, is_busy=not self.is_idle)
         if self.backlog.rates:
-            self.backlog.fill(now)
+            self.backlog.refill_tokens(now)
         if now - self._refreshed_s < REFRESH_S:
             return
         self._refreshed_s = now
@@ -328,7 +337,7 @@ class Scheduler:
             self._upkeep.forget(self.backlog.queues())
             self.view.update_outside_backlogs()
             self._upkeep.tick(now)
-            self._is_staffed = False
+            self._needs_staffing = True
 
     def instructions(self, now: float) -> list[Instruction]:
         """Return the instructions to carry out, in order.
@@ -337,19 +346,19 @@ class Scheduler:
         """
         if self._deferred_error is not None:
             raise self._deferred_error
-        self.backlog.gather(now)  # also while stopping, or `gathers_until_s` would stay in the past
+        self.backlog.update_gathering(now)  # also while stopping, or `gathers_until_s` would stay in the past
         if not self._is_stopping:
-            if not self._is_staffed or self.backlog.needs_runners or now >= self._upkeep.start_s:
-                self._is_staffed, self.backlog.needs_runners = True, False
+            if self._needs_staffing or self.backlog.needs_runners or now >= self._upkeep.start_s:
+                self._needs_staffing = self.backlog.needs_runners = False
                 self._upkeep.staff(now)  # decides which runners to start or resize; new ones are indexed below
                 for pool in self.pools.values():
-                    for number, load in pool.runners.items():
-                        self._runners.setdefault(number, (pool, load))
+                    for number, record in pool.runners.items():
+                        self._runners.setdefault(number, (pool, record))
             for pool in self.pools.values():
                 if pool.runners:
                     self._sender.fill(pool, now)
-        out = self._out.copy()
-        self._out.clear()
+        out = self._instructions.copy()
+        self._instructions.clear()
         return out
 
     def _next_runner(self) -> int:
@@ -359,10 +368,10 @@ class Scheduler:
     def _apply_label_changes(self, changes: Sequence[Label], now: float) -> None:
         """Move the affected queues to their new lanes, and keep the labels for `label_changes`."""
         for label in changes:
-            self._changed[label.handler, label.kind] = label
+            self._changed_labels[label.handler, label.kind] = label
             self.backlog.relabel(label.handler, label.kind, now)
             self.view.revision += 1
-            self._is_staffed = False
+            self._needs_staffing = True
 
     # Views.
 
@@ -386,19 +395,19 @@ class Scheduler:
         """Return the numbers of a runner's unfinished tasks, in ascending order."""
         if runner not in self._runners:
             return []
-        _, load = self._runners[runner]
-        return [number for number, _ in load.tasks()]
+        _, record = self._runners[runner]
+        return [number for number, _ in record.tasks()]
 
     def runs_batch_handler(self, runner: int) -> bool:
         """Return whether a runner's unfinished tasks are those of one call of a batch handler."""
         if runner not in self._runners:
             return False
-        _, load = self._runners[runner]
-        return any(batch.is_call for batch in load.batches)
+        _, record = self._runners[runner]
+        return any(batch.is_call for batch in record.batches)
 
     def task(self, number: int) -> Task | None:
         """Return the task with this number, or `None` if it is not in a runner."""
-        found = (load.find(number) for _, load in self._runners.values())
+        found = (record.find(number) for _, record in self._runners.values())
         return next((batch.tasks[number - batch.first] for batch in found if batch is not None), None)
 
     @property

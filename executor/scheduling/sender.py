@@ -1,16 +1,19 @@
 """Chooses the next batch of tasks for each free worker slot, and issues the `Send` instructions.
 
-Short tasks go first, and long tasks may not use the slots that are reserved for short ones (the *reserve*). However, a
-long task goes first if none is running, so long tasks cannot starve. *Unknown* tasks, whose handler has not been
-measured yet, get slots as if they were long, but a few of them (*probes*) may run in the reserve.
+Tasks run in a *pool* of equivalent workers (*runners*). They wait in the pool's four *lanes*: CPU-bound or I/O-bound,
+and short or long. A free slot is given out by these rules:
+
+- Short tasks go first. However, a long task goes first if none is running, so that long tasks cannot starve.
+- Long tasks may not use the *reserve*, the slots that are kept for short tasks.
+- *Unknown* tasks, whose handler has not been measured yet, get slots as if they were long. A few of them may also run
+  in the reserve, and are then called *probes*.
 
 Tasks are *brief* if several fit into a batch of about 2 ms. When no slot is free, one batch of brief tasks is sent
 ahead, so that the runner need not wait for its next batch. Nothing is sent behind a batch that is not brief.
 
-A *runner* is a worker process or a remote worker, and a *pool* is a group of equivalent runners. A pool has four
-*lanes* (CPU or I/O, short or long), each with a heap of handler queues. A `QueueKey` is an entry of that heap: a tuple
-that sorts by priority level, then by the run time that the handler has been *charged* so far, then by age. `key[QUEUE]`
-is its queue.
+Each lane keeps its handlers' queues in a heap. A `QueueKey` is an entry of that heap, and `key[QUEUE]` is its queue.
+For fairness, each handler is *charged* for the run time that it uses. Keys sort by priority level, then by the charged
+time, and then by age.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ class Sender:
 
     def __init__(self, labels: Labels, backlog: Backlog, tally: RunTally, out: list[Instruction]) -> None:
         self._labels, self._backlog, self._tally, self._out = labels, backlog, tally, out
-        self._number = 0  # the number of the last task that was sent
+        self._last_task_number = 0
         self.uses_admission = False
 
     def fill(self, pool: Pool, now: float) -> None:
@@ -85,7 +88,7 @@ class Sender:
         best: QueueKey | None = None
         for lane in pool.long_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
-                best = _older(best, self._backlog.best(lane, now, unknown=False))
+                best = _more_urgent(best, self._backlog.next_startable(lane, now, unknown=False))
         return best
 
     def _best_short(self, pool: Pool, now: float) -> QueueKey | None:
@@ -93,16 +96,16 @@ class Sender:
         best: QueueKey | None = None
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
-                known = self._backlog.best(lane, now, unknown=False)
+                known = self._backlog.next_startable(lane, now, unknown=False)
                 unknown = None
                 if pool.may_start_unknown():
-                    unknown = self._backlog.best(lane, now, unknown=True)
+                    unknown = self._backlog.next_startable(lane, now, unknown=True)
                 elif pool.may_probe():
-                    unknown = self._backlog.best(lane, now, unknown=True, probe=True)
+                    unknown = self._backlog.next_startable(lane, now, unknown=True, probe=True)
                 first = known
                 if known is None or (unknown is not None and unknown < known):
                     first = unknown
-                best = _older(best, first)
+                best = _more_urgent(best, first)
         return best
 
     def _next_brief(self, pool: Pool, now: float) -> QueueKey | None:
@@ -110,7 +113,7 @@ class Sender:
         best: QueueKey | None = None
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
-                best = _older(best, self._backlog.best(lane, now, unknown=False))
+                best = _more_urgent(best, self._backlog.next_startable(lane, now, unknown=False))
         if best is None or self._labels.batch_tasks(best[QUEUE].handler, best[QUEUE].kind) == 1:
             return None
         return best
@@ -130,15 +133,17 @@ class Sender:
             tasks_max = min(tasks_max, max(share, tasks_min, 1))
             if pool.form is not Form.PROCESS:
                 # Here each task counts against the concurrency limits. In a `PROCESS` runner, a batch counts once.
-                free = min(self._backlog.uses[queue.handler].free(queue), self._backlog.lane_free(queue.lane))
+                free = min(
+                    self._backlog.usage_by_handler[queue.handler].free(queue), self._backlog.lane_free(queue.lane)
+                )
                 tasks_max = max(1, min(tasks_max, free))
-        use = self._backlog.uses[queue.handler]
+        use = self._backlog.usage_by_handler[queue.handler]
         if use.rate is not None:  # each task needs a token of the rate limit
             tasks_max = max(1, min(tasks_max, int(use.tokens)))
         tasks, queued_s = lane.take(queue, tasks_max, now)
         estimate_s = len(tasks) * (ESTIMATE_UNKNOWN_S if mean_s is None else mean_s)
         batch = Batch(
-            self._number + 1,
+            self._last_task_number + 1,
             [*tasks],
             queue,
             queued_s=queued_s,
@@ -149,9 +154,9 @@ class Sender:
             is_brief=is_brief,
             task_load=short_load(mean_s),
         )
-        self._number += len(tasks)
+        self._last_task_number += len(tasks)
         pool.occupy(runner, batch)
-        self._backlog.began(batch, len(tasks))
+        self._backlog.batch_sent(batch, len(tasks))
         self._backlog.update_loads(pool, batch)
         stored_s = tasks[0].stored_s
         self._tally.sent(queue.handler, len(tasks), now - stored_s if stored_s else None)
@@ -170,10 +175,10 @@ class Sender:
             if runner.slots == 1 and runner.batches:
                 runner.batches[0].began_s = now  # the batch that was sent ahead starts now
         self._backlog.update_loads(pool, batch)
-        self._backlog.ended(batch, tasks, now, is_over=is_over)
+        self._backlog.tasks_ended(batch, tasks, now, is_over=is_over)
 
 
-def _older(one: QueueKey | None, other: QueueKey | None) -> QueueKey | None:
+def _more_urgent(one: QueueKey | None, other: QueueKey | None) -> QueueKey | None:
     """Choose between two lanes' keys by level and then age. Charged run time is comparable only within a lane."""
     if one is None or other is None:
         return other if one is None else one

@@ -59,7 +59,7 @@ def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
             for lane, queue in pool.lanes.items():
                 queued[lane] += queue.queued
                 blocked[lane] += queue.queued if is_disconnected else queue.blocked
-    means, paused = backlog.means, backlog.limits.paused_lanes
+    means, paused = backlog.lane_means, backlog.limits.paused_lanes
     return {
         lane: 0
         if lane in paused
@@ -87,7 +87,7 @@ def lane_statistics(
             slots=lane_slots[lane],
             room=lane_rooms[lane],
             backlog_s=backlog_s[lane],
-            mean_s=backlog.means[lane].mean_s,
+            mean_s=backlog.lane_means[lane].mean_s,
             median_wait_s=max((pool.lanes[lane].median_wait_s for pool in pools.values()), default=0.0),
             waits_since_s=waits_since_s[lane],
         )

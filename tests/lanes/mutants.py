@@ -95,7 +95,7 @@ MUTANTS: dict[str, Mutant] = {
     "returned tasks are forgotten": _mutant(Backlog, "put_back", _forget_returned),
     "no limits": _mutant(HandlerUse, "free", lambda self, queue: 64),
     "lane limits do not hold": _mutant(Backlog, "lane_free", lambda self, lane: 64),
-    "blocked for ever": _mutant(Backlog, "release", lambda self, use, now: None),
+    "blocked for ever": _mutant(Backlog, "unblock_queues", lambda self, use, now: None),
     "memory is not guarded": _mutant(Upkeep, "gauges", lambda self, *rest: None),
     "no hard time-outs": _mutant(OverrunWatch, "_enforce_hard_timeout", lambda self, *rest: None),
     "unknown is not bounded": _mutant(Pool, "may_start_unknown", lambda self: True),

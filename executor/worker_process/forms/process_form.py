@@ -1,13 +1,15 @@
-"""The `PROCESS` form (type) of worker: runs one task, or one call of a batch handler, at a time on the main thread.
+"""The simplest type (*form*) of worker process: it runs one task at a time, on the main thread.
 
-The node can *recall* a task that has not started, to run it elsewhere. The side thread, which receives the node's
-commands, recalls and interrupts tasks under the lock that the main thread takes to start one. Each task is therefore
-either run or recalled, never both and never neither.
+The main thread receives a list of tasks, calls their handlers in order, and buffers the results. Each task arrives as a
+list of `Task` fields and is identified by its `number`. A *batch handler* gets the whole list in one call instead.
 
-The running task is shown in row 0 of the *slot table*, shared memory from which the node can tell which task caused a
-crash. The row also holds the task's *lease*, the node's time-limited right to run it, if it needs one. A task arrives
-as a list of `Task` fields and is identified by its `number`. An *interrupt* is the exception for a timeout or
-cancellation. A *batch handler* takes many tasks in one call, and a *foreign* handler is one in Java or C, for example.
+Before each call, the task is written to row 0 of the *slot table*. That is shared memory, from which the node can tell
+which task caused a crash. If the task needs a *lease*, the node's time-limited right to run it, the row holds that too.
+
+A second thread, the *side thread*, receives the node's commands. It can *recall* a task that has not started, so that
+it runs elsewhere. It can also *interrupt* the running task, which raises an exception in it for a timeout or
+cancellation. Both happen under the lock that the main thread takes to start a task. Each task is therefore either run
+or recalled, never both and never neither.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
 FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
-TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing a foreign handler's timeout
+TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing the timeout of a foreign handler, such as one in Java or C
 IDLE_TICK_S = 0.5
 
 
@@ -131,12 +133,16 @@ class ProcessForm:
         self._results.flush()
 
     def _run_each(self, waiting: Iterator[tuple[int, list[Any]]]) -> None:
-        """Run the tasks in order. This is the hot path, so attributes are bound to locals and plain calls inlined."""
+        """Run the tasks in order, and buffer the outcome of each.
+
+        An empty task costs only microseconds here, so for speed the steps are not split into methods, and attributes
+        are bound to locals.
+        """
         services, results, interrupt, lock = self._services, self._results, self._interrupt, self._lock
-        numbers, starts, capture = services.table.numbers, services.table.starts, self._capture
+        slot_numbers, slot_starts, capture = services.table.numbers, services.table.starts, self._capture
         leases, fork_guard, recalled = services.leases, services.fork_guard, self._recalled
-        done, monotonic = results.done, time.monotonic
-        last_name = last_kind = None
+        done_numbers, monotonic = results.done, time.monotonic
+        last_handler = last_kind = None
         call: HandlerCall | None = None
         flushed_s = monotonic()
         for number, task in waiting:
@@ -144,51 +150,58 @@ class ProcessForm:
             if now_s - flushed_s > FLUSH_S or results.held_bytes > FLUSH_BYTES:
                 results.flush()  # between tasks, so that no interrupt can split a frame
                 flushed_s = now_s = monotonic()
+
+            # Skip the task if it was recalled. Otherwise record it as running, for the side thread and for the node.
             with lock:
                 if recalled and number in recalled:
                     recalled.discard(number)
                     continue
                 self._last_started = interrupt.running = number
             capture.task = task
-            _, _, _, name, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task
-            numbers[0] = number
-            starts[0] = now_s  # from here on, a crash is attributed to this task
+            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task
+            slot_numbers[0] = number
+            slot_starts[0] = now_s  # from here on, a crash is attributed to this task
             try:
-                if call is None or name != last_name or kind != last_kind:
+                # Look up the function, unless the previous task had the same handler and kind.
+                if call is None or handler != last_handler or kind != last_kind:
                     self._current = call = None  # so that a failed lookup is not reported with the previous handler
-                    self._current = call = services.find_call(0, name, kind)
+                    self._current = call = services.find_call(0, handler, kind)
                     if call.batch is not None:
                         self._run_batch(call, (number, task), waiting)
                         return
-                    last_name, last_kind = name, kind
+                    last_handler, last_kind = handler, kind
                 if lease or expires_ms:
                     services.admit(0, lease, expires_ms)  # raises if the lease or the task has expired
+
+                # Only some runs of a fast handler are measured. `pace.left` counts down to the next one.
                 pace = call.pace
-                pace.left -= 1  # counts down to the handler's next measured run
-                # Call directly unless the run needs a context, loop, measurement or span, or a timer to be set or
-                # cleared.
+                pace.left -= 1
+                # A plain handler is synchronous and has no context and no timeout. Call it directly, unless this run is
+                # measured or traced, or an earlier task's timeout timer must still be cleared.
                 if call.is_plain and pace.left > 0 and not (trace or interrupt.is_timer_set):
                     value = call.function() if arguments == NO_ARGUMENTS else call.call_plain(arguments)
                 else:
                     value = self._call(call, number, task, is_measured=pace.left <= 0)
                 if fork_guard.is_child:  # the handler called `fork`, and this is the child
                     fork_guard.exit_child()  # before touching any shared state
-                starts[0] = 0.0
+
+                # Record that no task is running, and buffer the result.
+                slot_starts[0] = 0.0
                 interrupt.running = 0
                 if lease:
                     leases.leave(0)
-                if value is None and not capture.text:  # nothing to send but the task's number
+                if value is None and not capture.text:  # no result and no output, so the task's number is enough
                     if self._sample is not None:
                         results.samples.append([number, *self._sample])
                         self._sample = None
-                    done.append(number)
+                    done_numbers.append(number)
                 else:
                     sample, self._sample = self._sample, None
                     results.succeed(number, task, value, sample, capture.take())
             except BaseException as error:
                 if fork_guard.is_child:
                     fork_guard.exit_child()  # before touching any shared state
-                starts[0] = 0.0
+                slot_starts[0] = 0.0
                 interrupt.running = 0
                 leases.leave(0)
                 self._report_failure(number, task, error)
