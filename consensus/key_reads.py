@@ -1,13 +1,16 @@
 """The methods of `KeyService` that read the local replica. They never wait, and the replica may lag.
 
-`KeyService` is one member of the Raft group that replicates the *ledger*. A *key* is the integer ID of a task. The
-ledger records which keys have been executed, and which are *claimed* by a node's *session*, giving that node the right
-to run them. A key is *in doubt* if it is unknown whether its task had its effect. A *binding* ties an idempotency key
-("unique value") to a key. A *barrier* is a command that changes nothing.
+`KeyService` is one member of the Raft group that replicates the *ledger*, which tracks tasks by their *keys* (integer
+IDs). Before a node runs a task, it *claims* the key, which gives it the exclusive right to do so. The claim belongs to
+the node's *session*, which is closed if the node stops renewing its lease. Afterward the key is recorded as executed,
+or as *in doubt* if it is unknown whether the task had its effect.
 
 Any thread may read while the Raft thread applies entries. Each read consists of a few operations that are atomic under
-the GIL, and the tables never mutate a value that they have returned. Separate reads may see different states. A read
-after a barrier sees everything that was committed before the barrier.
+the GIL, and the ledger never mutates a value that it has returned. Separate reads may see different states. A read
+after `KeyService.barrier` sees everything that was committed before that call.
+
+A *binding* ties an idempotency key, called a *unique value*, to a task's key. A *total* is a cluster-wide limit of
+which each session holds a share. A *double effect* is a task that may have run twice.
 """
 
 from __future__ import annotations

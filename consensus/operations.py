@@ -1,14 +1,18 @@
-"""Encodes each call as a ledger command and decodes the ledger's answer.
+"""Encodes each call of `KeyService` as a command for the ledger, and decodes the ledger's answer.
 
-The *ledger* is the state that Raft replicates. A *key* is the integer ID of a task, a *claim* gives one node's
-*session* the right to run a key, and a *mark* records that a key has been executed. A key is *in doubt* if it is
-unknown whether its run had its effect. A *unique value* is an idempotency key. Commands carry keys as flat lists of
-integers: *runs* of consecutive keys, or *pairs* of a key and an attempt number. The size estimates allow 4 bytes per
+The *ledger* is the state that Raft replicates. It tracks tasks by their *keys*, which are integer IDs. A node reserves
+keys for new tasks. Before it runs a task, it *claims* the key, which gives its *session* (its lease in the ledger) the
+exclusive right to do so. Afterward, `execute` *marks* the key as executed. If it is unknown whether a run had its
+effect, the key is put *in doubt* until an operator decides. To deduplicate tasks, `bind` ties an idempotency key,
+called a *unique value*, to a task's key.
+
+Each public function validates its arguments and returns an `Operation`, which the caller sends. An invalid call thus
+raises in the caller and is never proposed. Answers follow the order of the requested keys, including duplicates.
+`KeyService`, the simulator and the benchmarks share this module.
+
+Commands carry keys as flat lists of integers (see `_encode_keys` and `_encode_key_pairs`). An operation takes at most
+`OPERATION_KEYS_MAX` keys, which fit in one Raft log entry whatever their values. Size estimates allow 4 bytes per
 character and 9 per integer, the most that UTF-8 and msgpack need.
-
-`KeyService`, the simulator and the benchmarks share this module. Each function validates its arguments, so an invalid
-call raises in the caller and is never proposed. Answers follow the order of the requested keys, including duplicates.
-An operation takes at most `OPERATION_KEYS_MAX` keys, which fit in one entry whatever their values.
 """
 
 from __future__ import annotations
@@ -35,11 +39,11 @@ from quorate.consensus.replica.command_batch import MergeableCommand
 Answer = TypeVar("Answer")
 OPERATION_KEYS_MAX = 4096  # a (key, attempt) pair takes at most 14 bytes, and an entry holds 60,000
 ESTIMATED_NUMBERS_MAX = 8  # up to this many numbers, the encoded size is estimated instead of measured
-SHARED_PAIRS_MAX = 64  # a call with more pairs is not merged with other calls
-FOREIGN_BYTES_MAX = 50_000  # limit for a custom table's command; an entry holds 60,000 bytes
+MERGEABLE_PAIRS_MAX = 64  # a call with more pairs is not merged with other calls
+CUSTOM_COMMAND_BYTES_MAX = 50_000  # limit for a custom table's command; an entry holds 60,000 bytes
 COMMAND_BYTES = 64  # generous estimate for the opcode, session, outcome and framing
 
-Pair = tuple[int, int]  # (key, after) or (key, attempt)
+Pair = tuple[int, int]  # a key and an attempt number
 
 
 _CLAIM_KINDS = tuple(ClaimKind)  # indexed by value
@@ -174,8 +178,8 @@ def reserve(count: int) -> Operation[range]:
 
 
 def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
-    """Claim `(key, after)` pairs. `after` is the failed attempt that produced the record, or 0 for a first run."""
-    flat = _pairs(pairs)
+    """Claim `(key, after)` pairs. `after` is the failed attempt that this run retries, or 0 for a first run."""
+    encoded = _encode_key_pairs(pairs)
 
     def read(raw: list[int]) -> list[ClaimAnswer]:  # `raw` has kind, attempt and session for each key
         if pairs and raw == raw[:3] * len(pairs):  # the usual case: every key got the same answer
@@ -187,11 +191,11 @@ def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
         return _in_order([key for key, _ in pairs], answers)
 
     return Operation(
-        command=lambda session: [Opcode.CLAIM, session, flat],
+        command=lambda session: [Opcode.CLAIM, session, encoded],
         read=read,
-        size_bytes=_size_bytes(flat),
+        size_bytes=_size_bytes(encoded),
         needs_session=True,
-        mergeable=_mergeable(Opcode.CLAIM, pairs, stride=3),
+        mergeable=_mergeable(Opcode.CLAIM, pairs, values_per_key=3),
     )
 
 
@@ -206,13 +210,13 @@ def fail(pairs: Sequence[Pair]) -> Operation[list[bool]]:
 
 
 def _end_claims(opcode: Opcode, pairs: Sequence[Pair]) -> Operation[list[bool]]:
-    flat = _pairs(pairs)
+    encoded = _encode_key_pairs(pairs)
     return Operation(
-        command=lambda session: [opcode, session, flat],
+        command=lambda session: [opcode, session, encoded],
         read=lambda raw: _in_order([key for key, _ in pairs], [bool(was_held) for was_held in raw]),
-        size_bytes=_size_bytes(flat),
+        size_bytes=_size_bytes(encoded),
         needs_session=True,
-        mergeable=_mergeable(opcode, pairs, stride=1),
+        mergeable=_mergeable(opcode, pairs, values_per_key=1),
     )
 
 
@@ -223,40 +227,40 @@ def execute(
     outcome_name = str(arguments.member("outcome", Outcome, outcome))
     if keys and isinstance(keys[0], tuple):
         pairs: Sequence[Pair] = keys  # type: ignore[assignment]
-        opcode, flat, plain = Opcode.EXECUTE_CLAIMED, _pairs(pairs), [key for key, _ in pairs]
+        opcode, encoded, bare_keys = Opcode.EXECUTE_CLAIMED, _encode_key_pairs(pairs), [key for key, _ in pairs]
     else:
-        plain = keys  # type: ignore[assignment]
-        opcode, flat = Opcode.EXECUTE, _runs(plain)
+        bare_keys = keys  # type: ignore[assignment]
+        opcode, encoded = Opcode.EXECUTE, _encode_keys(bare_keys)
 
-    def read(raw: list[list[int]]) -> list[ExecuteAnswer]:
+    def read(raw: list[list[int]]) -> list[ExecuteAnswer]:  # `raw` has the encoded keys for each of `kinds`
         if not any(raw):
-            return [ExecuteAnswer.NEW] * len(plain)
+            return [ExecuteAnswer.NEW] * len(bare_keys)
         kinds = (ExecuteAnswer.LATE, ExecuteAnswer.ALREADY, ExecuteAnswer.OVERTAKEN)
         not_new = {key: kind for kind, runs in zip(kinds, raw, strict=True) for run in decode_runs(runs) for key in run}
-        return [not_new.get(key, ExecuteAnswer.NEW) for key in plain]
+        return [not_new.get(key, ExecuteAnswer.NEW) for key in bare_keys]
 
     return Operation(
-        command=lambda session: [opcode, session, outcome_name, flat], read=read, size_bytes=_size_bytes(flat)
+        command=lambda session: [opcode, session, outcome_name, encoded], read=read, size_bytes=_size_bytes(encoded)
     )
 
 
 def doubt(keys: Iterable[int], why: str) -> Operation[list[int]]:
     """Put this session's claims in doubt. The answer lists the affected keys. A long `why` is truncated."""
-    flat = _runs(keys)
+    encoded = _encode_keys(keys)
     truncated = arguments.text("why", why)[:WHY_CHARACTERS_MAX]
     return Operation(
-        command=lambda session: [Opcode.DOUBT, session, truncated, flat],
-        read=_keys_of_runs,
-        size_bytes=_size_bytes(flat) + 4 * len(truncated),
+        command=lambda session: [Opcode.DOUBT, session, truncated, encoded],
+        read=_decode_keys,
+        size_bytes=_size_bytes(encoded) + 4 * len(truncated),
         needs_session=True,
     )
 
 
 def resolve(keys: Iterable[int], decision: Decision) -> Operation[list[int]]:
     """Apply an operator's decision to keys in doubt. The answer lists the keys that were in doubt."""
-    flat, decision = _runs(keys), arguments.member("decision", Decision, decision)
+    encoded, decision = _encode_keys(keys), arguments.member("decision", Decision, decision)
     return Operation(
-        command=lambda _: [Opcode.RESOLVE, decision, flat], read=_keys_of_runs, size_bytes=_size_bytes(flat)
+        command=lambda _: [Opcode.RESOLVE, decision, encoded], read=_decode_keys, size_bytes=_size_bytes(encoded)
     )
 
 
@@ -294,7 +298,7 @@ def unbind(value: str) -> Operation[UnbindAnswer]:
 
 def cancel(keys: Sequence[int]) -> Operation[list[CancelAnswer]]:
     """Mark keys as cancelled, except those that are claimed, in doubt or already executed."""
-    flat = _runs(keys)
+    encoded = _encode_keys(keys)
 
     def read(raw: list[int]) -> list[CancelAnswer]:
         answers = [
@@ -303,7 +307,7 @@ def cancel(keys: Sequence[int]) -> Operation[list[CancelAnswer]]:
         ]
         return _in_order(keys, answers)
 
-    return Operation(command=lambda _: [Opcode.CANCEL, flat], read=read, size_bytes=_size_bytes(flat))
+    return Operation(command=lambda _: [Opcode.CANCEL, encoded], read=read, size_bytes=_size_bytes(encoded))
 
 
 def share(rows: Sequence[ShareRow]) -> Operation[list[int]]:
@@ -338,9 +342,9 @@ def command(fields: Sequence[Any]) -> Operation[Any]:
         plain = msgpack.unpackb(packed, strict_map_key=False)  # a deep copy, since the caller may mutate `fields`
     except (TypeError, ValueError, OverflowError) as error:
         raise InvalidArgument(f"a command must be plain msgpack data: {error}") from None
-    if len(packed) > FOREIGN_BYTES_MAX:
+    if len(packed) > CUSTOM_COMMAND_BYTES_MAX:
         raise InvalidArgument(
-            f"the command has {len(packed)} bytes, over the limit of {FOREIGN_BYTES_MAX}: split it into several"
+            f"the command has {len(packed)} bytes, over the limit of {CUSTOM_COMMAND_BYTES_MAX}: split it into several"
         )
     return Operation(command=lambda _: plain, read=lambda raw: raw, size_bytes=COMMAND_BYTES + len(packed))
 
@@ -358,46 +362,46 @@ def change_group(before: Iterable[str], after: Iterable[str]) -> Operation[tuple
     )
 
 
-def _runs(keys: Iterable[int]) -> list[int]:
-    """Validate keys and encode them as runs, `[first, count, gap, count, ...]`."""
+def _encode_keys(keys: Iterable[int]) -> list[int]:
+    """Validate keys and encode them as runs of consecutive keys, `[first, count, gap, count, ...]`."""
     runs = encode_runs(keys)
-    _check_count(sum(runs[1::2]) if not isinstance(keys, range) else len(keys), runs)
+    _check_limits(sum(runs[1::2]) if not isinstance(keys, range) else len(keys), runs)
     return runs
 
 
-def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, stride: int) -> MergeableCommand | None:
-    """Return the mergeable form of a small call, or `None` for a large one, which gains nothing from merging.
+def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, values_per_key: int) -> MergeableCommand | None:
+    """Return the form in which a small call can be merged with others. A large call gains nothing and gets `None`.
 
-    `stride` is the number of values per key in the ledger's answer.
+    `values_per_key` describes the ledger's answer, which is split among the merged calls.
     """
-    if not 0 < len(pairs) <= SHARED_PAIRS_MAX:
+    if not 0 < len(pairs) <= MERGEABLE_PAIRS_MAX:
         return None
-    return MergeableCommand(opcode, pairs if len(pairs) == 1 else sorted(set(pairs)), stride)
+    return MergeableCommand(opcode, pairs if len(pairs) == 1 else sorted(set(pairs)), values_per_key)
 
 
-def _pairs(pairs: Sequence[Pair]) -> list[int]:
+def _encode_key_pairs(pairs: Sequence[Pair]) -> list[int]:
     """Validate pairs and encode them in key order as `[first key, number, gap, number, ...]`."""
     try:
-        flat = list(pairs[0]) if len(pairs) == 1 else encode_pairs(pairs)
+        encoded = list(pairs[0]) if len(pairs) == 1 else encode_pairs(pairs)
     except ValueError as error:
         raise InvalidArgument(str(error)) from None
-    _check_count(len(flat) // 2, flat)
-    return flat
+    _check_limits(len(encoded) // 2, encoded)
+    return encoded
 
 
-def _check_count(count: int, flat: list[int]) -> None:
+def _check_limits(count: int, encoded: list[int]) -> None:
     """Raise `InvalidArgument` if there are too many keys, or if a number in their encoding is out of range."""
     if count > OPERATION_KEYS_MAX:
         raise InvalidArgument(f"too many keys in one operation ({count}): send at most {OPERATION_KEYS_MAX} at a time")
-    if flat:
-        arguments.bounded("each key and attempt", min(flat))
-        arguments.bounded("each key and attempt", max(flat))
+    if encoded:
+        arguments.bounded("each key and attempt", min(encoded))
+        arguments.bounded("each key and attempt", max(encoded))
 
 
-def _size_bytes(flat: list[int]) -> int:
-    if len(flat) <= ESTIMATED_NUMBERS_MAX:
-        return COMMAND_BYTES + 9 * len(flat)
-    return COMMAND_BYTES + len(msgpack.packb(flat))
+def _size_bytes(encoded: list[int]) -> int:
+    if len(encoded) <= ESTIMATED_NUMBERS_MAX:
+        return COMMAND_BYTES + 9 * len(encoded)
+    return COMMAND_BYTES + len(msgpack.packb(encoded))
 
 
 def _check_value(value: str) -> None:
@@ -411,5 +415,5 @@ def _in_order(keys: list[int] | Sequence[int], answers: list[Answer]) -> list[An
     return [by_key[key] for key in keys]
 
 
-def _keys_of_runs(runs: list[int]) -> list[int]:
+def _decode_keys(runs: list[int]) -> list[int]:
     return [key for run in decode_runs(runs) for key in run]

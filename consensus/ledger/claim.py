@@ -1,21 +1,28 @@
-"""The ledger's entry for one claimed key, and the rules that decide who may run the key next.
+"""A claim on a task, and the rules that decide who may run the task next.
 
-The *ledger* is the state that Raft replicates. A *check* is a user's function that reports whether a task's effect,
-such as a payment, has already happened.
+Kafka may deliver a task's record more than once, and to different nodes. So that only one of them runs it, a node first
+asks the *ledger*, the state that Raft replicates, for a *claim* on the task's *key*, its integer ID. The claim belongs
+to the node's *session*, which is closed if the node stops renewing its lease. Another node may then take the claim
+over. Since the task may already have run, that node first calls the task's *check*: a user's function that reports
+whether the effect, such as a payment, has happened.
 
-A key identifies a task, and a claim gives one node's session the right to run it. Each Kafka record of a task has a
-field `after`: the number of the failed attempt that the record retries, or 0 for a first run. An entry holds the
-`after` of the claimed record, the attempt, the session and the state, packed in 24 bytes. docs/develop/consensus.md has
-the decision table that `decide_claim` implements. Besides being held or ended, an entry can be:
+Each granted claim gets the next attempt number. When an attempt fails, its retry is a new Kafka record, whose field
+`after` is the number of the failed attempt. In a task's first record, `after` is 0. Comparing these numbers reveals a
+record that is outdated.
 
-- *Released*: the claim was given up without a run. The entry remains so that its attempt number is never granted to a
-  second session. The next claim of the record gets `GO`, or `RECOVER` if an earlier attempt may have run (`disturbed`).
-- *In doubt*: the check could not determine the effect. Every claim gets `HELD`, even if the session is closed, until an
-  operator resolves the key.
+The ledger stores only the latest `Claim` on each key, packed in 24 bytes, and `decide_claim` answers the next request
+from it. Two states need explanation:
 
-If the operator decides to retry, the entry is released and flagged as `resolved`. The next claim then gets `RESOLVED`
+- A *released* claim was given up without a run. It stays stored so that its attempt number is never granted to a second
+  session. The next request gets `GO`, or `RECOVER` if an earlier attempt may have run (the flag `disturbed`).
+- A claim is *in doubt* if the check could not determine the effect. Every request gets `HELD`, even if the session is
+  closed, until an operator decides.
+
+If the operator decides to retry, the claim is released and flagged as `resolved`. The next request then gets `RESOLVED`
 instead of `GO` and needs no check. The flag survives claims that are released without a run, but says nothing about
 runs that start after the decision.
+
+docs/develop/consensus.md has the full decision table.
 """
 
 from __future__ import annotations
@@ -25,10 +32,11 @@ from typing import NamedTuple
 
 from quorate.consensus.ledger.packed_rows import Change, Row
 
+# A packed claim is two integers: `after << 32 | attempt`, and `session << FLAG_BITS | flags`.
 FLAG_BITS = 4  # the bits below the session number: two for the state, and one each for `disturbed` and `resolved`
 FLAGS_MASK = (1 << FLAG_BITS) - 1  # all clear means held (by an open or closed session), not disturbed and not resolved
 STATE_MASK, DISTURBED_FLAG, RESOLVED_FLAG = 3, 4, 8
-ATTEMPT_MASK = 0xFFFF_FFFF  # the attempt is in the low 32 bits of its number, and `after` in the high ones
+ATTEMPT_MASK = 0xFFFF_FFFF
 
 
 class ClaimKind(enum.IntEnum):
@@ -142,23 +150,23 @@ def unpack_claim(key: int, row: Row) -> Claim:
     )
 
 
-def decide_claim(entry: Claim, after: int, session_open: bool) -> ClaimKind:
-    """Decide a claim of a key that already has an entry. A key without an entry always gets `GO`.
+def decide_claim(latest: Claim, after: int, session_open: bool) -> ClaimKind:
+    """Answer a request to claim a key whose stored claim is `latest`. A key without one always gets `GO`.
 
-    `after` comes from the record being claimed, and `session_open` refers to the session in `entry`.
+    `after` comes from the requested record, and `session_open` says whether the session of `latest` is open.
     """
     # The record is older than the claimed one, or it retries an attempt that a later attempt has superseded.
-    if after < entry.after or entry.after < after < entry.attempt:
+    if after < latest.after or latest.after < after < latest.attempt:
         return ClaimKind.STALE
-    match entry.state:
+    match latest.state:
         case ClaimState.HELD:
             return ClaimKind.HELD if session_open else ClaimKind.RECOVER
         case ClaimState.ENDED:
             # The record whose attempt failed is finished, and only its retry may run.
-            return ClaimKind.STALE if after == entry.after else ClaimKind.GO
-        case ClaimState.RELEASED if entry.resolved:
+            return ClaimKind.STALE if after == latest.after else ClaimKind.GO
+        case ClaimState.RELEASED if latest.resolved:
             return ClaimKind.RESOLVED
         case ClaimState.RELEASED:
-            return ClaimKind.RECOVER if entry.disturbed else ClaimKind.GO
+            return ClaimKind.RECOVER if latest.disturbed else ClaimKind.GO
         case ClaimState.IN_DOUBT:
             return ClaimKind.HELD

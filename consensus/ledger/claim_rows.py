@@ -39,7 +39,7 @@ FirstClaims = dict[int, Keys]  # by session; sessions without first claims are o
 
 
 class ClaimRows:
-    """The claim entries by key. Any thread may call `read`, `rows` and `len`; the rest is for the applying thread."""
+    """The claims by key. Any thread may call `read`, `rows` and `len`; the rest is for the Raft thread."""
 
     __slots__ = ("_bitmaps", "_rows")
 
@@ -64,7 +64,7 @@ class ClaimRows:
         return _with_first_claims(bitmaps, keys, self._rows.read(keys))
 
     def within(self, bounds: Sequence[int]) -> list[int]:
-        """Return the sorted keys that have an entry and lie within the ranges `[start, stop, start, stop, ...]`."""
+        """Return the sorted keys that have a claim and lie within the ranges `[start, stop, start, stop, ...]`."""
         found: list[int] = []
         if bounds and self._rows.any_within(bounds[0], bounds[-1]):
             for start, stop in zip(bounds[::2], bounds[1::2], strict=True):
@@ -77,7 +77,7 @@ class ClaimRows:
         return found
 
     def claim_first(self, session: int, keys: Keys) -> bool:
-        """Record a first claim on all keys. Return false and change nothing if any of them may have an entry."""
+        """Record a first claim on all keys. Return false and change nothing if any of them may have a claim."""
         for number, part in keys.items():
             base = number << SHARD_BITS
             if self._rows.any_within(base + part.min(), base + part.max() + 1):

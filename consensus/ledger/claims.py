@@ -1,13 +1,21 @@
-"""The ledger's table of claims, and its commands: claim, release, fail, doubt and resolve.
+"""The table of claims, which ensures that only one node at a time runs a task.
 
-The *ledger* is the state that Raft replicates, and a *key* is the integer ID of a task. A *claim* gives one node's
-session the right to run a key. It includes `after`, the failed attempt that it retries (0 for a first run). *Release*
-gives a claim up without a run, and *fail* ends it after a failed run. *Doubt* records that the run's effect is unknown,
-until an operator *resolves* the key. A claim is *standing* while it is held or in doubt, and each session counts its
-standing claims.
+This is one table of the *ledger*, the state that Raft replicates. Before a node runs a task, it claims the task's
+*key*, an integer ID. The claim belongs to the node's *session*, which is closed if the node stops renewing its lease.
+The table applies five commands:
 
-`claim.py` describes a single entry and its packed form, a row of two integers. `claim_rows.py` stores the rows.
-`marks.py` removes an entry when its key is marked as executed.
+- `CLAIM` asks for the right to run keys. Each key comes with `after`, the number of the failed attempt that this run
+  retries, or 0 for a first run. The claim of a closed session can be taken over.
+- `RELEASE` gives claims up without a run.
+- `FAIL` ends claims after a failed run.
+- `DOUBT` records that it is unknown whether a run had its effect. No node can claim such a key.
+- `RESOLVE` records an operator's decision about keys in doubt.
+
+A claim is *standing* while it is held or in doubt, and each session counts its standing claims. When a key is marked as
+executed, `marks.py` calls one of the `remove_` methods.
+
+For speed, claims have two compact forms. A *row* is one claim packed into two integers (`claim.py`). A *first claim* is
+a claim on a key that was never claimed before; a batch of them is stored as a bitmap of keys (`claim_rows.py`).
 """
 
 from __future__ import annotations
@@ -48,15 +56,15 @@ from quorate.consensus.ledger.sessions import Sessions
 from quorate.consensus.ledger.sharded_bitmap import Keys, count, from_keys, from_ranges
 from quorate.consensus.ledger.table import Context
 
-COMMAND_KEYS_MAX = 8192  # limit for commands that answer per key; fewer keys than this fit in an entry
+COMMAND_KEYS_MAX = 8192  # the most keys in a command that is answered per key
 WHY_CHARACTERS_MAX = 500
 
 
 class Claims:
-    """The entries of all claimed keys.
+    """The latest claim on each key that has not been executed.
 
     Any thread may use `read`, `all`, `of`, `in_doubt`, `in_doubt_count`, `doubts_ended` and `len`. Only the thread that
-    applies entries may use the rest.
+    applies the Raft log may use the rest.
     """
 
     name = "claims"
@@ -67,7 +75,7 @@ class Claims:
         self._sessions, self._blocks, self._executed = sessions, blocks, executed
         self._rows = ClaimRows()
         self._doubts: PackedMap[int] = PackedMap()  # the `Doubt` of each key in doubt
-        self.doubts_ended = 0  # not replicated; lets a watcher of keys in doubt skip its scan while this is unchanged
+        self.doubts_ended = 0  # a local counter; while it is unchanged, no key has stopped being in doubt
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -100,17 +108,17 @@ class Claims:
         return len(self._doubts)
 
     def within(self, bounds: Sequence[int]) -> list[Claim]:
-        """Return the claims on the keys within the ranges `[first, stop, ...]`."""
+        """Return the claims on the keys within `bounds`, a flat list of ranges: `[start, stop, ...]`."""
         return [claim for key in self._rows.within(bounds) if (claim := self.get(key)) is not None]
 
-    def drop(self, claims: Sequence[Claim]) -> None:
+    def remove_claims(self, claims: Sequence[Claim]) -> None:
         """Remove claims, sorted by key, after their keys have been marked as executed."""
         if claims:
             self._rows.change([(claim.key, None) for claim in claims])
             for claim in claims:
-                self._end(claim)
+                self._after_removal(claim)
 
-    def _end(self, claim: Claim) -> None:
+    def _after_removal(self, claim: Claim) -> None:
         """Update the session's count and the doubts for a claim whose row has been removed."""
         if claim.standing():
             self._sessions.count_claims(claim.session, -1)
@@ -121,11 +129,11 @@ class Claims:
         """Return the packed row of each key, for callers that avoid unpacking. The keys must be strictly ascending."""
         return self._rows.get_all(keys)
 
-    def finish(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
+    def remove_rows(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
         """Remove these rows, sorted by key, after their keys have been marked as executed.
 
-        Return the unusual claims among them: those that were not simply held, or that followed a takeover or an
-        operator's decision. Only these have a flag set, and only these are unpacked.
+        Return the claims whose row has a flag set: those that were not in the state `HELD`, or that followed a takeover
+        or an operator's decision. The other rows are only counted, which is faster than unpacking them.
         """
         ended_by_session: dict[int, int] = {}
         flagged: list[Claim] = []
@@ -140,43 +148,43 @@ class Claims:
         for session, ended in ended_by_session.items():
             self._sessions.count_claims(session, -ended)
         for claim in flagged:
-            self._end(claim)
+            self._after_removal(claim)
         return flagged
 
     def first_claims(self, session: int, keys: Sequence[int]) -> Keys:
-        """Return those of `keys` that this open session first claimed in a batch. End them with `finish_first`."""
+        """Return those of `keys` that are in this session's bitmap of first claims, or none if it is closed."""
         return self._rows.first_claims(session, keys) if self._sessions.open(session) else {}
 
-    def finish_first(self, session: int, keys: Keys) -> None:
+    def remove_first_claims(self, session: int, keys: Keys) -> None:
         """Remove claims that `first_claims` returned, after their keys have been marked."""
         self._rows.drop_first(session, keys)
         self._sessions.count_claims(session, -count(keys))
 
-    def pairs(self, raw: Any) -> Pairs:
+    def parse_key_pairs(self, encoded: Any) -> Pairs:
         """Decode a command's `(key, number)` pairs, and refuse keys that were never reserved."""
-        return parse_pairs(raw, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=COMMAND_KEYS_MAX)
+        return parse_pairs(encoded, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=COMMAND_KEYS_MAX)
 
-    def runs(self, raw: Any, *, keys_max: int = COMMAND_KEYS_MAX) -> list[int]:
-        """Decode a command's ranges of keys as `[first, stop, ...]`, and refuse keys that were never reserved."""
-        return parse_runs(raw, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=keys_max)
+    def parse_key_ranges(self, encoded: Any, *, keys_max: int = COMMAND_KEYS_MAX) -> list[int]:
+        """Decode a command's ranges of keys as `[start, stop, ...]`, and refuse keys that were never reserved."""
+        return parse_runs(encoded, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=keys_max)
 
     def apply(self, command: list[Any], context: Context) -> Any:
         match command:
             case [Opcode.CLAIM, int(session), pairs]:
                 self._sessions.require_open(session)
-                keys, afters = self.pairs(pairs)
+                keys, afters = self.parse_key_pairs(pairs)
                 if len(keys) > 1 and not any(afters) and self._claim_first(session, from_keys(keys)):
-                    return [ClaimKind.GO, 1, session] * len(keys)  # kind, attempt and session for each key
-                return self._claim_all(session, keys, afters)
+                    return [ClaimKind.GO, 1, session] * len(keys)  # the answer, attempt and session for each key
+                return self._claim_singly(session, keys, afters)
             case [Opcode.RELEASE, int(session), pairs]:
-                return self._end_all(session, pairs, ClaimState.RELEASED)
+                return self._release_or_fail(session, pairs, ClaimState.RELEASED)
             case [Opcode.FAIL, int(session), pairs]:
-                return self._end_all(session, pairs, ClaimState.ENDED)
-            case [Opcode.DOUBT, int(session), str(why), runs] if len(why) <= WHY_CHARACTERS_MAX:
+                return self._release_or_fail(session, pairs, ClaimState.ENDED)
+            case [Opcode.DOUBT, int(session), str(why), ranges] if len(why) <= WHY_CHARACTERS_MAX:
                 self._sessions.require_open(session)
-                return self._doubt(session, Doubt(why, context.time_ms), self.runs(runs))
-            case [Opcode.RESOLVE, (Decision.RETRY | Decision.EXECUTED) as decision, runs]:
-                return self._resolve(Decision(decision), self.runs(runs))
+                return self._doubt(session, Doubt(why, context.time_ms), self.parse_key_ranges(ranges))
+            case [Opcode.RESOLVE, (Decision.RETRY | Decision.EXECUTED) as decision, ranges]:
+                return self._resolve(Decision(decision), self.parse_key_ranges(ranges))
             case _:
                 raise CommandRefused("malformed claim command")
 
@@ -187,7 +195,7 @@ class Claims:
         self._sessions.count_claims(session, count(keys))
         return True
 
-    def _claim_all(self, session: int, keys: Sequence[int], afters: Sequence[int]) -> list[int]:
+    def _claim_singly(self, session: int, keys: Sequence[int], afters: Sequence[int]) -> list[int]:
         """Decide each claim, and return `[kind, attempt, session]` for every key as one flat list."""
         answers: list[int] = []
         changes: list[Change] = []
@@ -197,18 +205,18 @@ class Claims:
             if key in executed:
                 answers += (ClaimKind.EXECUTED, 0, 0)
                 continue
-            # The attempt must exceed `after` even without an entry, because a run without a claim may have failed.
+            # The attempt must exceed `after` even without a stored claim, because an unclaimed run may have failed.
             attempt = after + 1
-            if row is None:  # the usual case, which needs neither `decide_claim` nor `Claim.change`
+            if row is None:  # the usual case: the key has no claim, so the new row is packed inline for speed
                 kind = ClaimKind.GO
                 change: Change = (key, (after << 32 | attempt, session << FLAG_BITS))
             else:
-                entry = unpack_claim(key, row)
-                kind = decide_claim(entry, after, self._sessions.open(entry.session))
+                latest = unpack_claim(key, row)
+                kind = decide_claim(latest, after, self._sessions.open(latest.session))
                 if kind not in TAKEN:
-                    answers += (kind, entry.attempt, entry.session)
+                    answers += (kind, latest.attempt, latest.session)
                     continue
-                attempt = max(after, entry.attempt) + 1
+                attempt = max(after, latest.attempt) + 1
                 change = Claim(
                     key,
                     after,
@@ -218,8 +226,8 @@ class Claims:
                     disturbed=kind is ClaimKind.RECOVER,
                     resolved=kind is ClaimKind.RESOLVED,
                 ).change()
-                if entry.standing():
-                    previous_sessions.append(entry.session)
+                if latest.standing():
+                    previous_sessions.append(latest.session)
             if attempt > ATTEMPT_MAX:
                 raise CommandRefused(f"key {key} has no attempt left")
             changes.append(change)
@@ -230,26 +238,25 @@ class Claims:
             self._sessions.count_claims(closed, -1)
         return answers
 
-    def _end_all(self, session: int, raw: Any, state: ClaimState) -> list[int]:
+    def _release_or_fail(self, session: int, encoded_pairs: Any, state: ClaimState) -> list[int]:
         """Move the claims that match this session and the given attempt to `state`, and ignore the other pairs.
 
-        `raw` is the command's encoded `(key, attempt)` pairs. Return 1 for each pair that matched, and 0 for the
-        others.
+        Return 1 for each of the command's `(key, attempt)` pairs that matched, and 0 for the others.
         """
         self._sessions.require_open(session)
         answers: list[int] = []
         changes: list[Change] = []
-        for key, attempt in zip(*self.pairs(raw), strict=True):
-            entry = self.get(key)
+        for key, attempt in zip(*self.parse_key_pairs(encoded_pairs), strict=True):
+            latest = self.get(key)
             is_holder = (
-                entry is not None
-                and entry.state is ClaimState.HELD
-                and (entry.session, entry.attempt) == (session, attempt)
+                latest is not None
+                and latest.state is ClaimState.HELD
+                and (latest.session, latest.attempt) == (session, attempt)
             )
             answers.append(int(is_holder))
             if is_holder:
-                assert entry is not None
-                changes.append(entry._replace(state=state).change())
+                assert latest is not None
+                changes.append(latest._replace(state=state).change())
         self._rows.change(changes)
         self._sessions.count_claims(session, -len(changes))
         return answers
@@ -265,12 +272,12 @@ class Claims:
     def _resolve(self, decision: Decision, bounds: list[int]) -> list[int]:
         """Apply an operator's decision to the keys in doubt within `bounds`, and return them as encoded ranges."""
         doubted = [claim for claim in self.within(bounds) if claim.state is ClaimState.IN_DOUBT]
-        keys = encode_runs(claim.key for claim in doubted)
+        encoded_keys = encode_runs(claim.key for claim in doubted)
         match decision:
             case Decision.EXECUTED:
-                # `keys` alternates gaps and lengths, so its running sums are the bounds of the ranges.
-                self._executed.mark(from_ranges(list(accumulate(keys))), Outcome.DONE)
-                self.drop(doubted)
+                # Encoded ranges alternate gaps and lengths, so their running sums are the bounds.
+                self._executed.mark(from_ranges(list(accumulate(encoded_keys))), Outcome.DONE)
+                self.remove_claims(doubted)
             case Decision.RETRY:
                 retried = [
                     claim._replace(state=ClaimState.RELEASED, disturbed=False, resolved=True) for claim in doubted
@@ -279,7 +286,7 @@ class Claims:
                 for claim in doubted:
                     self._sessions.count_claims(claim.session, -1)
                     self._end_doubt(claim.key)
-        return keys
+        return encoded_keys
 
     def _end_doubt(self, key: int) -> None:
         self._doubts.remove(key)
@@ -298,10 +305,10 @@ class Claims:
         self._rows.load(parts["rows"])
         self._doubts.load(parts["doubts"])
         if version == 1:
-            self._load_first_version(parts["whys"])
+            self._convert_from_version_1(parts["whys"])
         self.doubts_ended += 1  # the snapshot may include the end of some doubts
 
-    def _load_first_version(self, whys: Sequence[bytes]) -> None:
+    def _convert_from_version_1(self, whys: Sequence[bytes]) -> None:
         """Convert from version 1, which had three flag bits and stored only the reason of a doubt."""
         rows = [
             (key, (attempts, session_flags >> 3 << FLAG_BITS | session_flags & 7))

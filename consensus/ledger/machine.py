@@ -1,14 +1,17 @@
-"""The replicated state machine, which applies log entries to the ledger's tables. It uses no clock, randomness or I/O.
+"""The replicated state machine, which applies Raft log entries to the ledger. It uses no clock, randomness or I/O.
 
-The *ledger* records which tasks have been reserved, claimed and executed. Each *table* owns a part of that state and
-the commands that change it. An entry is a batch of commands, identified by the process that proposed it (`proposer`)
-and a sequence number (`seq`). The sessions table keeps an *incarnation* for the current process of each node, with the
-answers that it may still need. An entry is *settled* once its answers have been discarded.
+The *ledger* records which tasks have been reserved, claimed and executed. It is divided into *tables*, each of which
+owns a part of the state and the commands that change it. A log entry is a batch of commands. The machine passes each
+command to its table and collects the answers. An unknown, malformed or invalid command is refused and changes nothing.
 
-An entry takes effect at most once, and only while its proposer is the current process of its node (`sessions.py`). A
-repeated entry gets the stored answers. An unknown, malformed or invalid command is refused and changes nothing. A
-rolling hash covers the term, bytes and answers of every entry, so two nodes have equal hashes only if they applied the
-same entries with the same results.
+A process that gets no answer proposes its entry again, so the log may contain an entry twice. Each entry therefore
+names the process that proposed it (`proposer`) and has a sequence number (`seq`). The sessions table keeps a record,
+the *incarnation*, for the current process of each node, with the answers to its recent entries. A duplicate gets those
+answers and has no second effect. An entry is ignored if its answers have already been discarded, or if its proposer is
+not the current process of a node.
+
+A rolling hash covers the term, bytes and answers of every entry, so two nodes have equal hashes only if they applied
+the same entries with the same results.
 """
 
 from __future__ import annotations
@@ -40,7 +43,7 @@ class Applied(NamedTuple):
     """The result of applying one entry.
 
     `answers` has one item per command, either plain data or a refusal. It is `None` if the entry was ignored, because
-    its sequence number is settled or its proposer is not the current process of a node.
+    its answers have been discarded or its proposer is not the current process of a node.
     """
 
     proposer: int
@@ -82,7 +85,7 @@ class LedgerMachine:
 
     @property
     def protocol_min(self) -> int:
-        """The oldest link protocol that the tables allow a peer to speak, or 0 if they allow any."""
+        """The oldest version of the peer protocol that the tables allow, or 0 if they allow any."""
         return max([table.protocol_min for table in self._tables_with_protocol_min], default=0)
 
     def apply(self, data: bytes, term: int) -> Applied:
@@ -96,7 +99,7 @@ class LedgerMachine:
         return Applied(entry.proposer, entry.seq, answers)
 
     def knows(self, proposer: int, seq: int) -> bool:
-        """Return whether this entry has been applied or settled, so that its commands can have no further effect."""
+        """Return whether this entry has been applied or is too old to be, so that it can have no further effect."""
         incarnation = self.sessions.incarnation_of(proposer)
         return incarnation is not None and (seq in incarnation.answers or seq < incarnation.answered_below)
 

@@ -1,13 +1,22 @@
-"""The commands that mark keys as executed, `execute` and `cancel`, and the list of possible double effects.
+"""Marks tasks as executed, and detects tasks that may have run twice.
 
-The *ledger* is the state that Raft replicates, and a *key* is the integer ID of a task. A *claim* gives one node's
-*session* the right to run a key. After that session is closed, another can take the claim over. It then runs the
-handler's *check*, which reports whether the task's effect has already happened.
+This is one table of the *ledger*, the state that Raft replicates. A *mark* is the permanent record that the task with a
+given *key*, an integer ID, has ended. Three commands mark keys:
 
-A *mark* is the ledger's permanent record that a task has been executed. A mark from a closed session is *late*. It
-is accepted unless the key has been claimed again since. In that case the mark is *overtaken*: the key stays unmarked,
-because the new holder's check decides. The ledger then records a possible double effect, since the task may have run
-twice. An `execute` command is answered with three lists of keys: late, already executed and overtaken.
+- `EXECUTE_CLAIMED` reports runs under a *claim*, the exclusive right to run a key. Each key comes with the attempt
+  number of its claim.
+- `EXECUTE` reports keys without attempt numbers.
+- `CANCEL` marks keys that no node is running.
+
+A claim belongs to a node's *session*, which is closed if the node stops renewing its lease. Another node can then take
+the claim over, although the first node may still finish the task and report it. Such a report is *late*, and is
+accepted unless the key has been claimed again since. In that case the report is *overtaken*: the key stays unmarked,
+because the new holder finds out whether the task's effect has happened. The table then records a possible *double
+effect*, since the task may have run twice.
+
+Both `EXECUTE` commands are answered with three lists of keys: late, already executed and overtaken. Commands and
+answers carry keys as *runs*, a run-length encoding of consecutive keys. Decoded, these become *bounds*, a flat list of
+ranges: `[start, stop, start, stop, ...]`.
 
 A key is always marked before its claim is removed. Other threads read the claims and then the marks without a lock, and
 must find one of the two.
@@ -88,7 +97,7 @@ class Marks:
         self._sessions, self._executed, self._claims = sessions, executed, claims
         self.double_effect_count = 0
         self._double_effects: dict[tuple[int, int, int], DoubleEffect] = {}  # by key, session, attempt
-        self._winners: dict[int, _Winner] = {}  # the claim that marked each recovered or resolved key
+        self._winners: dict[int, _Winner] = {}  # by key, for claims that followed a takeover or a doubt
 
     def double_effects(self) -> list[DoubleEffect]:
         """Return the recorded double effects, oldest first."""
@@ -98,31 +107,33 @@ class Marks:
         match command:
             case [Opcode.EXECUTE, int(session), str(outcome), runs]:
                 self._sessions.require_known(session)
-                bounds = self._claims.runs(runs, keys_max=RESERVE_KEYS_MAX)
+                bounds = self._claims.parse_key_ranges(runs, keys_max=RESERVE_KEYS_MAX)
                 return self._execute(session, _outcome(outcome), bounds, context.time_ms)
             case [Opcode.EXECUTE_CLAIMED, int(session), str(outcome), pairs]:
                 self._sessions.require_known(session)
-                return self._execute_claimed(session, _outcome(outcome), *self._claims.pairs(pairs), context.time_ms)
+                return self._execute_claimed(
+                    session, _outcome(outcome), *self._claims.parse_key_pairs(pairs), context.time_ms
+                )
             case [Opcode.CANCEL, runs]:
-                return self._cancel(self._claims.runs(runs))
+                return self._cancel(self._claims.parse_key_ranges(runs))
             case _:
                 raise CommandRefused("malformed execute or cancel")
 
     def _execute(self, session: int, outcome: Outcome, bounds: list[int], time_ms: int) -> list[Any]:
-        """Mark keys that come without an attempt number. This is the fast path, and it works on whole ranges."""
+        """Mark keys that come without an attempt number. This works on whole ranges, which is faster than per key."""
         late = not self._sessions.open(session)
-        entries = self._claims.within(bounds)
+        claims = self._claims.within(bounds)
         # A late mark does not apply to the keys that other sessions have claimed.
-        taken_over = [entry for entry in entries if entry.session != session] if late else []
-        overtaken = [entry.key for entry in taken_over]
+        taken_over = [claim for claim in claims if claim.session != session] if late else []
+        overtaken = [claim.key for claim in taken_over]
         if overtaken:
             bounds = _ranges_without(bounds, overtaken)
-            entries = [entry for entry in entries if entry.session == session]
+            claims = [claim for claim in claims if claim.session == session]
         keys = from_ranges(bounds)
         already = self._executed.mark(keys, outcome)
-        self._claims.drop(entries)
+        self._claims.remove_claims(claims)
         self._record_double_effects(
-            [DoubleEffect(entry.key, session, 0, entry.session, entry.attempt, time_ms) for entry in taken_over]
+            [DoubleEffect(claim.key, session, 0, claim.session, claim.attempt, time_ms) for claim in taken_over]
         )
         late_keys = difference(keys, already) if late else {}
         return [encode_runs(to_list(late_keys)), encode_runs(to_list(already)), encode_runs(overtaken)]
@@ -131,26 +142,26 @@ class Marks:
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
     ) -> list[Any]:
         """Mark claimed keys. A `(key, attempt)` pair identifies the claim, so a later session may report it."""
-        first: Keys = {}
+        batched: Keys = {}
         if keys and attempts.count(1) == len(keys):  # the usual case: all are first attempts
-            first = self._claims.first_claims(session, keys)
-        # First claims that were granted in a batch are stored as a bitmap, and are marked together.
-        if first:
-            others = [key for key in keys if not has(first, key)] if count(first) < len(keys) else []
+            batched = self._claims.first_claims(session, keys)
+        # Claims on new keys that were granted in one batch are stored as a bitmap, so they can be marked together.
+        if batched:
+            others = [key for key in keys if not has(batched, key)] if count(batched) < len(keys) else []
             answer = self._execute_singly(session, outcome, others, [1] * len(others), time_ms)
-            self._executed.mark(first, outcome)
-            self._claims.finish_first(session, first)
+            self._executed.mark(batched, outcome)
+            self._claims.remove_first_claims(session, batched)
             return answer
         return self._execute_singly(session, outcome, keys, attempts, time_ms)
 
     def _execute_singly(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
     ) -> list[Any]:
-        """Mark claimed keys one by one. This handles every claim that is not in a bitmap of first claims."""
+        """Mark claimed keys one by one. This handles every claim that is not stored in a bitmap."""
         if not keys:
             return [[], [], []]
         closed = not self._sessions.open(session)
-        marked: list[tuple[int, Row]] = []
+        accepted: list[tuple[int, Row]] = []  # each key with its claim, packed into two integers
         unclaimed: list[int] = []
         late: list[int] = []
         already: list[int] = []
@@ -177,39 +188,39 @@ class Marks:
                 overtaken.append(key)
                 doubles.append(DoubleEffect(key, session, attempt, holder, latest_attempt, time_ms))
                 continue
-            marked.append((key, row))
+            accepted.append((key, row))
             if closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
-        newly_marked = encode_runs([*unclaimed, *(key for key, _ in marked)])
+        newly_marked = encode_runs([*unclaimed, *(key for key, _ in accepted)])
         # Encoded runs alternate gaps and lengths, so their running sums are the bounds of the ranges.
         self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
-        flagged = self._claims.finish(marked)
-        # Only a claim that followed a takeover or an operator's decision can have a rival that reports later.
-        self._remember_winners([entry for entry in flagged if entry.disturbed or entry.resolved])
+        unusual_claims = self._claims.remove_rows(accepted)
+        # After a takeover (`disturbed`) or an operator's decision (`resolved`), an earlier attempt may still report.
+        self._remember_winners([claim for claim in unusual_claims if claim.disturbed or claim.resolved])
         self._record_double_effects(doubles)
         return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
-        """Cancel the keys that are not claimed. A key with an ended or released claim counts as not claimed.
+        """Cancel the keys that are not claimed. A claim counts only if it is held or in doubt (`standing`).
 
         Return `[kind, the claiming session or 0]` for every key, as one flat list.
         """
         keys = to_list(from_ranges(bounds))
-        entries = {entry.key: entry for entry in self._claims.within(bounds)}
+        claims = {claim.key: claim for claim in self._claims.within(bounds)}
         answers: list[int] = []
         cancelled: list[int] = []
         for key in keys:
-            entry = entries.get(key)
+            claim = claims.get(key)
             if key in self._executed:
                 was_cancelled = self._executed.outcome(key) is Outcome.CANCELLED
                 answers += (CancelKind.CANCELLED if was_cancelled else CancelKind.TOO_LATE, 0)
-            elif entry is not None and entry.standing():
-                answers += (CancelKind.RUNNING, entry.session)
+            elif claim is not None and claim.standing():
+                answers += (CancelKind.RUNNING, claim.session)
             else:
                 cancelled.append(key)
                 answers += (CancelKind.CANCELLED, 0)
         self._executed.mark(from_ranges(list(accumulate(encode_runs(cancelled)))), Outcome.CANCELLED)
-        self._claims.drop([entries[key] for key in cancelled if key in entries])
+        self._claims.remove_claims([claims[key] for key in cancelled if key in claims])
         return answers
 
     def _record_double_effects(self, doubles: list[DoubleEffect]) -> None:

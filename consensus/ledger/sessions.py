@@ -1,24 +1,22 @@
-"""The table of sessions, which also tracks the one process per node whose entries may take effect.
+"""The table of sessions, which also ensures that each log entry takes effect at most once.
 
-This is one table of the ledger, the state that Raft replicates. A *claim* is the right to run a task. Every log entry
-has a *proposer*, the random number of the process that sent it, and a sequence number, `seq`.
+This is one table of the *ledger*, the state that Raft replicates. It has two jobs.
 
-A *session* is the period in which a node may hold claims. It is open until `close_session`, or until its node opens
-the next one. A closed session is kept only while it has claims, so that operators can see it. Any other number below
-`next_session` that is not in the table is closed.
+**Sessions.** A node needs an open *session* to hold *claims*, the rights to run tasks. A session is open until a
+`CLOSE_SESSION` command, or until its node opens the next one. A closed session is kept only while it has claims, so
+that operators can see it. Any other number below `next_session` that is not in the table is closed.
 
-An *incarnation* is one process of a node, identified by its proposer number. Only entries from a node's current
-incarnation take effect, so an earlier process cannot act after a newer one has opened its session, however late its
-entries arrive.
+**Processes.** Every log entry has a sequence number, `seq`, and a `proposer`: the random ID of the process that sent
+it. For each node, the table keeps an `Incarnation`, the record of its current process. Only that process's entries take
+effect, so an earlier process cannot act after a newer one has opened its session, however late its entries arrive. The
+incarnation also stores the answers to recent entries, so that an entry that is proposed twice has one effect and one
+answer.
 
-A nonce avoids the need for an ever-growing list of old proposers. A new incarnation is admitted only by
-`open_session(node, nonce)`, with a nonce that is one above the node's latest. The proposer takes the nonce from its own
-replica (`next_nonce`). If that replica was outdated, the proposer is not admitted and tries again with the newer nonce.
-A late `open_session` from an earlier incarnation has a nonce that is already used. Entries that precede an
-incarnation's `open_session` never take effect, so a proposer must send no other call before its first session is open.
-
-An incarnation also stores the answers that its proposer may still need, so that an entry that is proposed twice has one
-effect and one answer.
+A process becomes the current one with `OPEN_SESSION`. A delayed `OPEN_SESSION` of an earlier process must not displace
+it, and a list of all earlier processes would grow forever. The command therefore carries a *nonce*, a counter that must
+be one above the last that the node used. A process reads it from its own replica (`next_nonce`). If that replica was
+outdated, the process is not admitted and tries again with the newer nonce. Entries that precede a process's
+`OPEN_SESSION` never take effect, so it must send no other call before its first session is open.
 """
 
 from __future__ import annotations
@@ -32,8 +30,8 @@ import msgpack
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, Origin, SessionClosed
 
 NODE_CHARACTERS_MAX = 255
-# Limits per incarnation. While a proposer keeps an entry with an unknown outcome, all later answers are stored too; the
-# limits cover about 30 s of heavy load. Beyond them the oldest entry is settled: repeating it has no effect or answer.
+# Limits per incarnation. While a process may still ask for the answers to one entry, all later answers are stored too.
+# The limits cover about 30 s of heavy load. Beyond them, the oldest answers are discarded.
 STORED_ANSWERS_MAX = 16_384
 STORED_BYTES_MAX = 8 << 20
 
@@ -56,8 +54,8 @@ class Session:
 class Incarnation:
     """One process of a node.
 
-    `answers` maps sequence numbers to the packed answers that the proposer may still ask for. All other sequence
-    numbers below `answered_below` are *settled*: their entries are ignored.
+    `answers` maps sequence numbers to the packed answers that the proposer may still ask for. An entry whose
+    number is below `answered_below` and not in `answers` is ignored.
     """
 
     node: str
@@ -72,7 +70,7 @@ class Incarnation:
         """Store the answers of entry `seq`, and discard those below `answered_below` or beyond the limits."""
         self.answers[seq] = answers
         self.answer_bytes += len(answers)
-        # Iterate over whichever is shorter: the stored answers, or the newly settled sequence numbers.
+        # Iterate over whichever is shorter: the stored answers, or the sequence numbers that are no longer needed.
         if answered_below - self.answered_below > len(self.answers):
             self._forget([known for known in self.answers if known < answered_below])
         else:
@@ -115,7 +113,7 @@ class Sessions:
         return [number for number, session in self.items() if not session.open]
 
     def next_nonce(self, node: str) -> int:
-        """Return the nonce that this node's next `open_session` must have."""
+        """Return the nonce that this node's next `OPEN_SESSION` must have."""
         incarnation = self._incarnations.get(node)
         return 1 if incarnation is None else incarnation.nonce + 1
 
@@ -123,7 +121,7 @@ class Sessions:
         return self._by_proposer.get(proposer)
 
     def admit(self, proposer: int, seq: int, commands: list[Any]) -> Incarnation | None:
-        """Register an unknown proposer if its entry has a valid `open_session`, which is applied afterward."""
+        """Register an unknown proposer if its entry has a valid `OPEN_SESSION`, which is applied afterward."""
         for command in commands:
             match command:
                 case [Opcode.OPEN_SESSION, str(node), int(nonce)] if self._may_open(node, nonce):
@@ -167,10 +165,10 @@ class Sessions:
                 return session.renewals
             case [Opcode.CLOSE_SESSION, int(number), int(renewals)]:  # from the leader, for an expired lease
                 self.require_known(number)
-                is_silent = self.open(number) and self._sessions[number].renewals == renewals
-                if is_silent:  # otherwise it is closed, or was renewed after the leader proposed this
+                has_expired = self.open(number) and self._sessions[number].renewals == renewals
+                if has_expired:  # otherwise it is closed, or was renewed after the leader proposed this
                     self._close(number)
-                return is_silent
+                return has_expired
             case [Opcode.CLOSE_SESSION, int(number)]:
                 self.require_known(number)
                 self._close(number)

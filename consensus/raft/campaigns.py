@@ -1,12 +1,17 @@
 """Runs a node's side of Raft elections: holds pre-votes and answers vote requests.
 
-A *pre-vote* asks the members whether they would elect this node, without changing any term. A node that may have lost
-log entries (`must_catch_up`) votes only for a candidate whose pre-vote was unanimous, and says so with `only_if_all`.
-`Library` wraps pysyncobj, which runs the election itself.
+The election itself is run by pysyncobj, a Raft library that `Library` wraps. This module decides whether the node may
+campaign, and which requests and votes the library gets to see. The rules for pre-votes are in `elections.py`.
 
-The rules are in `elections.py`. A node holds a pre-vote before it increments its term. It neither campaigns nor votes
-while its disk is full, and it does not campaign unless it is a member. IDs such as A8 refer to
-docs/develop/consensus.md.
+Before a node increments its term, it holds a *pre-vote*: it asks the members whether they would elect it. A node that
+is merely cut off thus cannot disturb the others. A node neither campaigns nor votes while its disk is full, and it does
+not campaign unless it is a member.
+
+A node may have lost log entries that it acknowledged, for example with its disk (`must_catch_up`). Its vote could then
+elect a leader that lacks committed entries. Until it has caught up, it therefore votes only for a candidate whose
+pre-vote *every* member granted. Its answers to pre-votes state this condition as `only_if_all`.
+
+IDs such as A8 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -38,23 +43,23 @@ class Campaigns:
 
     def may_campaign(self) -> bool:
         """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
-        now, group = self._clock(), self._library.members
-        if self._log.disk_full is not None or self._name not in group:
+        now, members = self._clock(), self._library.members
+        if self._log.disk_full is not None or self._name not in members:
             return False
         if self.must_campaign:
             self.must_campaign = self.unanimous = False
             return True
         if now >= self._pre_vote.ends_at:
-            self._start_pre_vote(group, now)
-        if not self._pre_vote.won(group, now):
+            self._start_pre_vote(members, now)
+        if not self._pre_vote.won(members, now):
             return False
-        self.unanimous = self._pre_vote.unanimous(group)
+        self.unanimous = self._pre_vote.unanimous(members)
         if self._log.must_catch_up and not self.unanimous:
             return False  # this node may have lost data, so its own vote counts only if all members agree
         self._pre_vote.end()
         return True
 
-    def _start_pre_vote(self, group: tuple[str, ...], now: float) -> None:
+    def _start_pre_vote(self, members: tuple[str, ...], now: float) -> None:
         self._log_missing_members(now)
         lasts_s = self._environment.election_timeout_s() / 2
         round_ = self._pre_vote.ask(now=now, lasts_s=lasts_s, only_if_all=self._log.must_catch_up)
@@ -67,7 +72,7 @@ class Campaigns:
             "last_log_index": end.index,
             "last_log_term": end.term,
         }
-        for peer in group:
+        for peer in members:
             if peer != self._name:
                 self._links.send(peer, request)
 
@@ -124,7 +129,7 @@ class Campaigns:
             voters.add(peer)
             self._library.vote_message(peer, message)
 
-    # -- the leader
+    # -- changes of term and leader
 
     def adopt(self, term: int, vote: str | None = None) -> None:
         """Become a follower in `term`, with no known leader."""

@@ -1,8 +1,8 @@
 """Keeps the Raft log durable: a node acknowledges nothing that it has not flushed (B1, I5).
 
-Entries are added to the journal, one flush covers all that arrived together, and only then are the pending
-acknowledgments sent. While the disk is full, the node does not acknowledge, vote or lead. It writes the pending entries
-once there is space again (B7).
+Entries are added to the *journal*, which stores the log. One flush covers all that arrived together, and only then are
+the pending acknowledgments sent. While the disk is full, the node does not acknowledge, vote or lead. It writes the
+pending entries once there is space again (B7). `Library` wraps pysyncobj, which holds the term and the role.
 
 IDs such as B1 refer to docs/develop/consensus.md.
 """
@@ -53,8 +53,8 @@ class DurableLog:
         self.disk_full: str | None = None
         self.urgent = False  # whether an unflushed change must not wait for the sync interval
         self._environment, self._library, self._sync_interval_s = environment, library, sync_interval_s
-        self._record_caught_up = storage.caught_up
-        self._has_caught_up = False  # true from `caught_up` until that fact is stored on disk
+        self._store_caught_up = storage.caught_up
+        self._must_store_caught_up = False  # whether `caught_up` was called and the disk does not say so yet
         self._sync_at = self._disk_retry_at = 0.0
         self.flush_count, self.flush_s = 0, 0.0
         self._acks: list[tuple[str, dict[str, Any]]] = []
@@ -87,8 +87,8 @@ class DurableLog:
         self.urgent = True
 
     def caught_up(self) -> None:
-        """Note that this node again has all that it may have acknowledged. This is stored after the next flush."""
-        self._has_caught_up = self.must_catch_up
+        """Clear `must_catch_up` after the next flush, because this node again has every entry that it acknowledged."""
+        self._must_store_caught_up = self.must_catch_up
 
     def acknowledge(self, peer: str, answer: dict[str, Any]) -> None:
         """Send `answer` after the next flush, unless the term has changed by then."""
@@ -113,8 +113,8 @@ class DurableLog:
                     self._environment.links.send(peer, message)
 
     def _write_or_sync(self, now: float) -> None:
-        """Sync the journal if that is urgent or due, and otherwise only write it. Then store a pending catch-up."""
-        if self._has_caught_up:
+        """Sync the journal if that is urgent or due, and otherwise only write it. Then store `caught_up`."""
+        if self._must_store_caught_up:
             self.urgent = True
         if self.journal.unsynced:
             if not self.urgent and now < self._sync_at:
@@ -125,9 +125,9 @@ class DurableLog:
                 self.flush_count += 1
                 self.flush_s = self.flush_s + self._environment.clock() - started_at
                 self.urgent, self._sync_at = False, now + self._sync_interval_s
-        if self._has_caught_up:
-            self._record_caught_up()
-            self._has_caught_up = self.must_catch_up = False
+        if self._must_store_caught_up:
+            self._store_caught_up()
+            self._must_store_caught_up = self.must_catch_up = False
 
     def suspend_writes(self, full: DiskFull, now: float) -> None:
         """Stop acknowledging writes because the disk is full. A leader also steps down."""

@@ -7,7 +7,7 @@ Changes happen one at a time. A leader appends one only after it has applied the
 term (A7). Raft's proof for single-node changes needs this for quorums to overlap.
 
 A group that has changed and changed back looks the same as before. A change is therefore accepted only if its proposer
-had applied the previous one, and a proposer abandons its change when it applies another (`GroupCommit.regrouped`). A
+had applied the previous one, and a proposer abandons its change when it applies another (see `group_commit.py`). A
 stale change can thus never undo a later one.
 
 IDs such as A7 refer to docs/develop/consensus.md.

@@ -1,13 +1,15 @@
 """Merges ledger calls of the same kind into one command, and gives each call its part of the answer.
 
-The *ledger* is the state that Raft replicates, and a *key* is the integer ID of a task. A log entry holds several
-commands and gets one answer for each. In the answer to a merged command, a *row* is the values for one key.
+The *ledger* is the state that Raft replicates. A log entry holds several commands for it, and each gets one answer.
 
-On every node, one command with 32 keys is much cheaper to apply than 32 commands with one key. Calls that are answered
-per key (claim, release, fail) therefore share a command, unless a key would appear twice. Calls of the same kind on the
-same key keep their order. Calls of different kinds are concurrent and have no defined order.
+Three kinds of call (claim, release and fail) consist of `(key, attempt number)` pairs, where a *key* is the integer ID
+of a task. One command with 32 such pairs is much cheaper to apply than 32 commands with one, so calls of the same kind
+are merged, unless a key would appear twice. The answer is a flat list with the same number of values for each key, in
+key order. The values for one key are a *row*, and each call gets the rows of its own keys.
 
-If the ledger refuses a merged command, none of its calls has taken effect, and each is proposed again separately.
+Calls of the same kind on the same key keep their order. Calls of different kinds are concurrent and have no defined
+order. If the ledger refuses a merged command, none of its calls has taken effect, and each is proposed again on
+its own.
 """
 
 from __future__ import annotations
@@ -23,36 +25,37 @@ MERGED_KEYS_MAX = 4096  # the most keys in one merged command
 
 @dataclass(frozen=True, slots=True)
 class MergeableCommand:
-    """The command `[opcode, session, pairs]`, whose answer has `stride` values per key. `pairs` is sorted by key."""
+    """One call that can be merged. `pairs` is sorted by key, and `values_per_key` is the length of an answer row."""
 
     opcode: Opcode
     pairs: Sequence[tuple[int, int]]
-    stride: int
+    values_per_key: int
 
 
 @dataclass(frozen=True, slots=True)
 class AnswerLocation:
-    """Locates a call's answer: the whole answer of `command`, or its rows at `rows` if the command is shared."""
+    """Locates a call's answer: all of the answer to its command, or certain rows of it if the command is merged."""
 
-    command: int
-    shared: bool = False
+    position: int  # of the command within the entry
+    is_merged: bool = False
     rows: Sequence[int] = ()
-    stride: int = 0
+    values_per_key: int = 0
 
     def of(self, answers: Sequence[Any]) -> Any:
         """Return this call's part of an entry's answers. A refusal, which is a dict, is returned whole."""
-        answer = answers[self.command]
-        if not self.shared or isinstance(answer, dict):
+        answer = answers[self.position]
+        if not self.is_merged or isinstance(answer, dict):
             return answer
+        width = self.values_per_key
         if len(self.rows) == 1:
-            start = self.rows[0] * self.stride
-            return answer[start : start + self.stride]
-        return [value for row in self.rows for value in answer[row * self.stride : (row + 1) * self.stride]]
+            start = self.rows[0] * width
+            return answer[start : start + width]
+        return [value for row in self.rows for value in answer[row * width : (row + 1) * width]]
 
 
 class _MergedCommand(NamedTuple):
     position: int  # among the entry's commands
-    pairs: dict[int, int]  # the number that goes with each key
+    pairs: dict[int, int]  # the attempt number of each key
 
 
 class CommandBatch:
@@ -61,45 +64,48 @@ class CommandBatch:
     def __init__(self, session: int) -> None:
         self._session = session
         self._commands: list[list[Any]] = []
-        self._calls: list[tuple[int, MergeableCommand | None]] = []  # per call: its command's position, and its part
-        self._open: dict[Opcode, _MergedCommand] = {}  # the merged commands that further calls may join
+        # For each call: the position of its command, and its own pairs if that command is merged.
+        self._calls: list[tuple[int, MergeableCommand | None]] = []
+        self._joinable: dict[Opcode, _MergedCommand] = {}  # the merged commands that further calls may join
         self._merged: list[_MergedCommand] = []
 
     def add(self, command: list[Any]) -> None:
         """Add a call that needs a command of its own."""
-        self._open.pop(command[0], None)  # later calls of this kind must not be merged ahead of this one
+        self._joinable.pop(command[0], None)  # later calls of this kind must not be merged ahead of this one
         self._calls.append((len(self._commands), None))
         self._commands.append(command)
 
-    def add_mergeable(self, part: MergeableCommand) -> None:
-        """Add a call to the open command of its kind, or start a new one if that is full or has one of its keys."""
-        shared = self._open.get(part.opcode)
+    def add_mergeable(self, call: MergeableCommand) -> None:
+        """Add a call to the joinable command of its kind, or to a new one if that is full or has one of its keys."""
+        merged = self._joinable.get(call.opcode)
         if (
-            shared is None
-            or len(shared.pairs) + len(part.pairs) > MERGED_KEYS_MAX
-            or any(key in shared.pairs for key, _ in part.pairs)
+            merged is None
+            or len(merged.pairs) + len(call.pairs) > MERGED_KEYS_MAX
+            or any(key in merged.pairs for key, _ in call.pairs)
         ):
-            shared = self._open[part.opcode] = _MergedCommand(len(self._commands), {})
-            self._merged.append(shared)
-            self._commands.append([part.opcode, self._session, []])
-        shared.pairs.update(part.pairs)
-        self._calls.append((shared.position, part))
+            merged = self._joinable[call.opcode] = _MergedCommand(len(self._commands), {})
+            self._merged.append(merged)
+            self._commands.append([call.opcode, self._session, []])
+        merged.pairs.update(call.pairs)
+        self._calls.append((merged.position, call))
 
     def finish(self) -> tuple[list[list[Any]], list[AnswerLocation]]:
         """Return the commands, and the location of each call's answer in the order in which the calls were added."""
         rows_by_command: dict[int, dict[int, int]] = {}
-        for position, numbers in self._merged:
-            keys = sorted(numbers)
+        for position, attempts in self._merged:
+            keys = sorted(attempts)
             flat: list[int] = self._commands[position][2]  # the command's list of pairs, still empty
-            previous_key = 0  # keys are encoded as gaps; see `ledger/commands.py`
+            previous_key = 0  # each key is encoded as its distance from the previous one
             for key in keys:
-                flat += (key - previous_key, numbers[key])
+                flat += (key - previous_key, attempts[key])
                 previous_key = key
             rows_by_command[position] = {key: row for row, key in enumerate(keys)}
         locations = [
-            AnswerLocation(command)
-            if part is None
-            else AnswerLocation(command, True, [rows_by_command[command][key] for key, _ in part.pairs], part.stride)
-            for command, part in self._calls
+            AnswerLocation(position)
+            if call is None
+            else AnswerLocation(
+                position, True, [rows_by_command[position][key] for key, _ in call.pairs], call.values_per_key
+            )
+            for position, call in self._calls
         ]
         return self._commands, locations

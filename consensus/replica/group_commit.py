@@ -1,17 +1,22 @@
-"""Batches ledger calls into Raft entries and distributes the answers. It does no I/O and reads no clock.
+"""Batches calls to the ledger into Raft entries and distributes the answers. It does no I/O and reads no clock.
 
-The *ledger* is the state that Raft replicates. A node's calls take effect only after the ledger has opened a *session*
-for it. An entry is identified by `proposer`, the random ID of this process, and a sequence number, `seq`. Its
-`answered_below` tells the ledger which stored answers it may discard.
+The *ledger* is the state that Raft replicates, and a *call* is one command for it with a deadline and a callback. Calls
+wait in a queue until the ledger has opened a *session*, a lease, for this node. They also accumulate while earlier
+entries are in flight, so a busy node commits many calls together and an idle node commits each one immediately. Calls
+of the same kind are merged into one command (`command_batch.py`).
 
-Calls accumulate while entries are in flight, so a busy group commits many calls together and an idle group commits each
-one immediately. Calls of the same kind share a command (`command_batch.py`). An unanswered entry is proposed again
-under the same (proposer, seq), and the ledger applies it only once.
+An entry is identified by `proposer`, the random ID of this process, and a sequence number, `seq`. An unanswered entry
+is *resent* automatically under the same ID. The ledger applies it only once, and stores its answers for any duplicate.
+Each new entry says in `answered_below` which of these stored answers are no longer needed.
 
-Every call ends exactly once: with an answer, refused (never proposed, or rejected by the ledger), or with an unknown
-outcome (proposed, but not answered by its deadline). An entry with an unknown outcome is kept for a while, with its
-answer if that arrives late, so that `repeat` can ask for it under the same ID. The ledger keeps the answer too, because
-`answered_below` never passes an entry that is kept here.
+Every call ends exactly once, in one of three ways:
+
+- It is answered.
+- It is refused, because it was never proposed or the ledger rejected it.
+- Its outcome is *unknown*, because it was proposed but not answered by its deadline.
+
+After an unknown outcome, the caller may ask again with `repeat`. For that purpose the entry is kept for a while, with
+its answers if they arrive late, and the ledger is told to keep its answers too.
 """
 
 from __future__ import annotations
@@ -31,15 +36,18 @@ WINDOW_ENTRIES_MAX = 16  # entries in flight
 ENTRY_CALLS_MAX = 1024
 CALLS_MAX = 100_000
 CALLS_BYTES_MAX = 64 << 20
-GATHER_S = 0.002  # about the latency of an entry; a longer wait only adds delay, and a shorter one makes small batches
-REPEAT_FIRST_S = 0.3  # the wait before an unanswered entry is proposed again; it doubles up to REPEAT_LAST_S
-REPEAT_LAST_S = 2.0
-UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger stores all answers from the oldest of these on
+# The longest wait for more calls to batch. It is about the latency of an entry: a longer wait only adds delay, and a
+# shorter one makes small batches.
+GATHER_S = 0.002
+RESEND_FIRST_S = 0.3  # the wait before an unanswered entry is proposed again; it doubles up to RESEND_LAST_S
+RESEND_LAST_S = 2.0
+UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger must store the answers to these and all later entries
 UNKNOWN_KEPT_S = 60.0
 # The commands whose flush `--sync interval` defers, so that a power failure may lose them.
 # docs/develop/consensus.md describes the recovery.
 LAZY = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
-REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"  # entry prefixes: whether the flush may be deferred
+# The prefixes of entries other than membership changes. The second byte says whether to flush immediately.
+REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -52,7 +60,7 @@ class Call:
     size_bytes: int = 32  # an upper estimate of the encoded command
     needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
     urgent: bool = False  # flush the entry before acknowledging it, whatever its commands
-    alone: bool = False  # a membership change needs an entry of its own
+    alone: bool = False  # true only for a membership change, which needs an entry of its own
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
     opens_session: bool = False  # all other calls wait for this one, because they need an open session to take effect
     opcode: int = 0  # set for commands that some members may not support
@@ -69,14 +77,14 @@ class Call:
 
 @dataclass(slots=True, kw_only=True)
 class _InFlightEntry:
-    """An entry that has been proposed but not answered. It is proposed again at `repeat_at`."""
+    """An entry that has been proposed but not answered. It is proposed again at `resend_at`."""
 
     calls: dict[int, Call]  # the calls that still wait for an answer, by position in the entry
     locations: list[AnswerLocation]  # the location of each call's answer, by position
     data: bytes
-    repeat_at: float
-    wait_s: float = REPEAT_FIRST_S
-    unknown: bool = False  # whether one of its calls has ended with an unknown outcome
+    resend_at: float
+    resend_wait_s: float = RESEND_FIRST_S
+    has_unknown_call: bool = False  # whether one of its calls has ended with an unknown outcome
     session: int | None = None  # the session in which the entry was proposed
 
 
@@ -102,7 +110,7 @@ class GroupCommit:
     next_seq: int = 1
     unknown: dict[int, _UnknownEntry] = field(default_factory=dict)
     _proposed_at: float = float("-inf")
-    _check_at: float = float("inf")  # a lower bound on the next deadline
+    _expire_at: float = float("inf")  # `expire` has nothing to do before this time
 
     def add(self, call: Call) -> None:
         """Queue a call, or refuse it if the queue is full."""
@@ -116,13 +124,13 @@ class GroupCommit:
         else:
             self.waiting.append(call)
             self.waiting_bytes += call.size_bytes
-            self._check_at = min(self._check_at, call.deadline)
+            self._expire_at = min(self._expire_at, call.deadline)
 
     def add_first(self, call: Call) -> None:
         """Queue one of the node's few internal calls at the front, ignoring the limits, since all others need them."""
         self.waiting.appendleft(call)
         self.waiting_bytes += call.size_bytes
-        self._check_at = min(self._check_at, call.deadline)
+        self._expire_at = min(self._expire_at, call.deadline)
 
     def repeat(self, call_id: str, call: Call, now: float) -> None:
         """Repeat a call by resending its original entry under the same (proposer, seq). `call.command` is not used."""
@@ -141,37 +149,37 @@ class GroupCommit:
             )
         elif entry is not None:  # still in flight, so wait for its answer
             entry.calls[position] = call
-            self._check_at = min(self._check_at, call.deadline)
+            self._expire_at = min(self._expire_at, call.deadline)
         elif kept is not None and kept.answers is not None:  # the answer has arrived since
-            _finish(call, kept.locations[position].of(kept.answers))
+            _finish_or_refuse(call, kept.locations[position].of(kept.answers))
         elif kept is not None:  # propose the entry again
             del self.unknown[seq]
             self.in_flight[seq] = _InFlightEntry(
-                calls={position: call}, locations=kept.locations, data=kept.data, repeat_at=now, unknown=True
+                calls={position: call}, locations=kept.locations, data=kept.data, resend_at=now, has_unknown_call=True
             )
-            self._check_at = min(self._check_at, call.deadline)
+            self._expire_at = min(self._expire_at, call.deadline)
 
     def propose(self, now: float, time_ms: int) -> list[bytes]:
-        """Return the new entries and due repeats, all of which must be proposed. Call only while a leader is known."""
+        """Return the new and resent entries, all of which must be proposed. Call only while a leader is known."""
         entries: list[bytes] = []
         for entry in self.in_flight.values():
-            if entry.repeat_at <= now:
-                entry.wait_s = min(entry.wait_s * 2, REPEAT_LAST_S)
-                entry.repeat_at = now + entry.wait_s
+            if entry.resend_at <= now:
+                entry.resend_wait_s = min(entry.resend_wait_s * 2, RESEND_LAST_S)
+                entry.resend_at = now + entry.resend_wait_s
                 entries.append(entry.data)
-        if self.gathers(now):
+        if self.waits_for_more_calls(now):
             return entries
         while self.waiting and len(self.in_flight) < WINDOW_ENTRIES_MAX:
-            calls = self._gather()
+            calls = self._take_calls()
             if not calls:
                 break
             self._proposed_at = now
-            data = self._entry(calls, now, time_ms)
+            data = self._build_entry(calls, now, time_ms)
             if data is not None:
                 entries.append(data)
         return entries
 
-    def _entry(self, calls: list[Call], now: float, time_ms: int) -> bytes | None:
+    def _build_entry(self, calls: list[Call], now: float, time_ms: int) -> bytes | None:
         """Encode the calls as an entry and track it. If they cannot be encoded, refuse them and return `None`."""
         seq, batch = self.next_seq, CommandBatch(self.session or 0)
         for call in calls:
@@ -198,12 +206,12 @@ class GroupCommit:
             calls=dict(enumerate(calls)),
             locations=locations,
             data=data,
-            repeat_at=now + REPEAT_FIRST_S,
+            resend_at=now + RESEND_FIRST_S,
             session=self.session,
         )
         return data
 
-    def gathers(self, now: float) -> bool:
+    def waits_for_more_calls(self, now: float) -> bool:
         """Return whether to wait for more calls before building the next entry.
 
         An entry costs nearly the same for one call as for many, and a caller that gets an answer is likely to call
@@ -214,7 +222,7 @@ class GroupCommit:
             return False
         return len(self.waiting) < sum(len(entry.calls) for entry in self.in_flight.values())
 
-    def _gather(self) -> list[Call]:
+    def _take_calls(self) -> list[Call]:
         """Take the calls for one entry from the queue. Without a session, take only the call that opens one."""
         calls: list[Call] = []
         deferred: list[Call] = []
@@ -249,7 +257,7 @@ class GroupCommit:
                     OutcomeUnknown("the ledger no longer has the answer to this call: read the current state instead")
                 )
             return
-        if entry.unknown:
+        if entry.has_unknown_call:
             self._keep_unknown(seq, entry, answers, now)
         to_resend: list[Call] = []
         for position, call in entry.calls.items():
@@ -261,30 +269,30 @@ class GroupCommit:
                 if entry.session == self.session:  # otherwise this is a late answer from an earlier session
                     self.session = None
                 to_resend.append(call)  # it had no effect, so it is sent again in the next session
-            elif location.shared and call.deadline > now:
+            elif location.is_merged and call.deadline > now:
                 call.mergeable = None  # one of the merged calls is invalid, so each is sent again separately
                 to_resend.append(call)
             else:
-                _finish(call, answer)
+                _finish_or_refuse(call, answer)
         self.waiting.extendleft(reversed(to_resend))
         self.waiting_bytes += sum(call.size_bytes for call in to_resend)
-        self._check_at = min([self._check_at, *(call.deadline for call in to_resend)])
+        self._expire_at = min([self._expire_at, *(call.deadline for call in to_resend)])
 
-    def regrouped(self, group: tuple[str, ...], now: float) -> None:
-        """End all pending membership changes after the members may have changed, so that none undoes a later change."""
+    def end_membership_changes(self, members: tuple[str, ...], now: float) -> None:
+        """End all pending membership changes, so that none undoes a later one. Call when `members` may be new."""
         for call in self.waiting:
             if call.alone:
-                _finish_change(call, group)
+                _finish_change(call, members)
         for seq, entry in list(self.in_flight.items()):
             if entry.data.startswith(MEMBERSHIP):
                 del self.in_flight[seq]
                 self._keep_unknown(seq, entry, None, now)
                 for call in entry.calls.values():
-                    _finish_change(call, group)
+                    _finish_change(call, members)
 
     def expire(self, now: float) -> None:
         """End the calls whose deadline has passed, and drop the entries that were kept long enough."""
-        if now < self._check_at:
+        if now < self._expire_at:
             return
         if any(call.deadline <= now for call in self.waiting):
             on_time: deque[Call] = deque()
@@ -298,7 +306,7 @@ class GroupCommit:
         for seq, entry in list(self.in_flight.items()):
             overdue = [position for position, call in entry.calls.items() if call.deadline <= now]
             for position in overdue:
-                entry.unknown = True
+                entry.has_unknown_call = True
                 entry.calls.pop(position).finish(
                     None,
                     OutcomeUnknown(
@@ -312,7 +320,7 @@ class GroupCommit:
         for seq in [seq for seq, kept in self.unknown.items() if kept.kept_until <= now]:
             del self.unknown[seq]
         open_calls = (call for entry in self.in_flight.values() for call in entry.calls.values())
-        self._check_at = min(
+        self._expire_at = min(
             min((call.deadline for call in self.waiting), default=float("inf")),
             min((call.deadline for call in open_calls), default=float("inf")),
             min((kept.kept_until for kept in self.unknown.values()), default=float("inf")),
@@ -321,7 +329,7 @@ class GroupCommit:
     def _keep_unknown(self, seq: int, entry: _InFlightEntry, answers: list[Any] | None, now: float) -> None:
         until = now + UNKNOWN_KEPT_S
         self.unknown[seq] = _UnknownEntry(data=entry.data, locations=entry.locations, answers=answers, kept_until=until)
-        self._check_at = min(self._check_at, until)
+        self._expire_at = min(self._expire_at, until)
         if len(self.unknown) > UNKNOWN_ENTRIES_MAX:
             del self.unknown[min(self.unknown)]
 
@@ -337,7 +345,7 @@ class GroupCommit:
         self.in_flight.clear()
 
 
-def _finish(call: Call, answer: Any) -> None:
+def _finish_or_refuse(call: Call, answer: Any) -> None:
     """End a call with its answer, or with `Refused` if the answer is a refusal."""
     if isinstance(answer, dict) and "refused" in answer:
         call.fail(Refused(str(answer["refused"])))
@@ -345,10 +353,10 @@ def _finish(call: Call, answer: Any) -> None:
         call.finish(answer, None)
 
 
-def _finish_change(call: Call, group: tuple[str, ...]) -> None:
-    """End a membership change: successfully if `group` is what it requested, otherwise with an unknown outcome."""
+def _finish_change(call: Call, members: tuple[str, ...]) -> None:
+    """End a membership change: successfully if `members` is what it requested, otherwise with an unknown outcome."""
     *_, requested = call.command(0)  # the command is [opcode, before, after], and ignores the session
-    if requested == list(group):
+    if requested == list(members):
         call.finish(requested, None)
     else:
         call.fail(OutcomeUnknown("another membership change may have intervened: check the members and try again"))

@@ -246,5 +246,5 @@ class RaftThread:
         self._refuse_waiting()
         while self._awaiting_versions:
             self._awaiting_versions.popleft().fail(Refused(reason))
-        self.replica.group.end_all(reason)
+        self.replica.calls.end_all(reason)
         self._wakeups.close()

@@ -1,19 +1,22 @@
-"""One node without threads: the ledger, its log, the calls in flight, the node's session and snapshots.
+"""One member of the Raft group, without threads: it joins the Raft node, the ledger and this process's calls.
 
 The *ledger* is the state that Raft replicates, and a *call* is a command for it with a deadline and a callback. The
-node's *session* is a lease that the ledger grants: the node renews it, and the leader closes it when it expires.
-`group` is the `GroupCommit` that batches calls into entries, not the Raft membership.
+owner queues calls with `add` and calls `step` in a loop. Each step, or *tick*, turns queued calls into log entries if a
+leader is known, advances Raft (`raft_node.py`), and ends the calls whose entries were applied.
 
-All external dependencies are constructor arguments: the disk (inside `storage`), links, clocks, randomness, and an
-executor that writes snapshots. The same code therefore runs under `RaftThread` in production and deterministically in
-the simulator.
+Ticks also do the periodic work:
 
-In each tick, calls become entries if a leader is known, Raft advances one step (`raft_node.py`), and applied entries
-end their calls. The components enforce the ordering rules: a call ends once (`group_commit.py`), flushes precede
-messages (`durable_log.py`), and a snapshot is written from a frozen state (`snapshot_job.py`).
+- They open and renew this node's *session*, the lease that it needs for its calls. The leader closes expired sessions.
+- They ping the peers with this node's status, version and state hashes, which reveal a replica that has diverged.
+- They take snapshots and compact the log.
 
-A command that version 0.1 lacks must not reach such a node, which would refuse it and diverge. It is proposed only if
-every member has reported in a ping that it knows the command, or if the ledger itself keeps older nodes out.
+During a rolling upgrade, a member with version 0.1 would refuse a newer command that the others apply, and so diverge.
+Such a command is proposed only if every member has reported in a ping that it knows the command, or if the ledger
+already requires a peer protocol that older nodes do not speak.
+
+All external dependencies are constructor arguments: the disk (inside `storage`), the connections to peers (`links`),
+clocks, randomness, and an executor that writes snapshots. The same code therefore runs under `RaftThread` in production
+and deterministically in the simulator.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ class Replica:
     ) -> None:
         self.node, self.config = node, config
         self.ledger = LedgerMachine() if ledger is None else ledger
-        self.group = GroupCommit(rng.getrandbits(62))
+        self.calls = GroupCommit(rng.getrandbits(62))  # batches calls; the argument is this process's random ID
         self.hashes = StateHashes(node)
         self.lease = OwnLease(config.lease_s)
         self.status = b""  # the application's status, sent to the peers in every ping
@@ -74,11 +77,11 @@ class Replica:
         self.peer_opcodes: dict[str, int] = {}  # the highest opcode that each peer has reported
         self.peer_status: dict[str, tuple[float, bytes]] = {}
         self.round_trips_ms: dict[str, float] = {}
-        self._clock, self._wall, self._links = clock, wall, links
+        self._clock, self._wall_clock, self._links = clock, wall, links
         self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
         self.on_message = on_message
         self._protocol_min = 0
-        self._opening = False
+        self._is_opening_session = False
         self._renew_at = self._check_at = self._ping_at = float("-inf")
         start = storage.snapshots.newest()
         if start is not None:
@@ -91,13 +94,14 @@ class Replica:
 
     @property
     def session(self) -> int | None:
-        return self.group.session
+        return self.calls.session
 
     def add(self, call: Call) -> None:
         """Queue a call, or fail it if a member may not support its command."""
+        # `KNOWN_TO_ALL` is the highest opcode of version 0.1.
         error = None if call.opcode <= KNOWN_TO_ALL else self._unsupported_error(call.opcode)
         if error is None:
-            self.group.add(call)
+            self.calls.add(call)
         else:
             call.fail(error)
 
@@ -106,15 +110,15 @@ class Replica:
         return call.opcode > KNOWN_TO_ALL and isinstance(self._unsupported_error(call.opcode), NoQuorum)
 
     def repeat(self, call_id: str, call: Call) -> None:
-        self.group.repeat(call_id, call, self._clock())
+        self.calls.repeat(call_id, call, self._clock())
 
     def step(self, wait_s: float) -> None:
         """Run one tick, waiting at most `wait_s` for a message."""
         now = self._clock()
-        self.group.expire(now)  # first, so that a paused process does not propose calls that have timed out
+        self.calls.expire(now)  # first, so that a paused process does not propose calls that have timed out
         if self.raft.library.leader() is not None:
-            self._keep_session(now)
-            for command in self.group.propose(now, int(self._wall() * 1000)):
+            self._open_or_renew_session(now)
+            for command in self.calls.propose(now, int(self._wall_clock() * 1000)):
                 self.raft.proposals.add(command, self.raft.library.last_applied)
         if now >= self._check_at:
             self._check_at = now + CHECK_EVERY_S
@@ -127,7 +131,7 @@ class Replica:
         finished = self.snapshots.step(self.raft, self.ledger, now)
         if finished is not None:
             self.raft.compact(finished)
-        if self.group.waiting and self.group.gathers(now):
+        if self.calls.waiting and self.calls.waits_for_more_calls(now):
             wait_s = min(wait_s, GATHER_S)
         self.raft.step(0.0 if self.snapshots.is_busy() else wait_s)
 
@@ -144,22 +148,25 @@ class Replica:
             entry = command[2:] if kind == REGULAR else command[1:]  # a regular entry also has an urgency byte
             applied = self.ledger.apply(entry, term)
             self._exclude_old_peers()
-            if applied.proposer == self.group.proposer:
-                self.group.answered(applied.seq, applied.answers, self._clock())
+            if applied.proposer == self.calls.proposer:
+                self.calls.answered(applied.seq, applied.answers, self._clock())
             if kind == MEMBERSHIP:
-                self.group.regrouped(self.ledger.members.nodes, self._clock())
+                self.calls.end_membership_changes(self.ledger.members.nodes, self._clock())
         self.hashes.applied(index, self.ledger.hash)
 
     def install(self, snapshot: Snapshot) -> None:
         self._load(snapshot)
-        for seq, answers in self.ledger.stored_answers(self.group.proposer).items():
-            self.group.answered(seq, answers, self._clock())  # the snapshot includes this entry
-        self.group.regrouped(self.ledger.members.nodes, self._clock())  # the snapshot may include membership changes
+        for seq, answers in self.ledger.stored_answers(self.calls.proposer).items():
+            self.calls.answered(seq, answers, self._clock())  # the snapshot includes this entry
+        # The snapshot may include membership changes.
+        self.calls.end_membership_changes(self.ledger.members.nodes, self._clock())
 
     def proposes_soon(self) -> bool:
-        return bool(self.group.waiting or self.group.in_flight)
+        """Return whether this node has calls that are queued or in flight."""
+        return bool(self.calls.waiting or self.calls.in_flight)
 
     def knows(self, proposer: int, seq: int) -> bool:
+        """Return whether the entry with this process ID and sequence number can have no further effect."""
         return self.ledger.knows(proposer, seq)
 
     def ping(self, peer: str, message: dict[str, Any]) -> None:
@@ -206,25 +213,25 @@ class Replica:
         self._exclude_old_peers()
 
     def _exclude_old_peers(self) -> None:
-        """Enforce the ledger's minimum protocol now, before an old follower learns that the entry is committed."""
+        """Disconnect peers below the ledger's minimum protocol, before they learn that its increase is committed."""
         if (protocol := self.ledger.protocol_min) > self._protocol_min:
             self._protocol_min = protocol
             self._links.require(protocol)
 
     # -- this node's session, and the leases of all sessions
 
-    def _keep_session(self, now: float) -> None:
+    def _open_or_renew_session(self, now: float) -> None:
         """Open a session if this node has none, or renew it when that is due."""
-        if self.group.session is None:
-            if not self._opening:
-                self._opening = True
+        if self.calls.session is None:
+            if not self._is_opening_session:
+                self._is_opening_session = True
                 nonce = self.ledger.sessions.next_nonce(self.node)
                 command = [Opcode.OPEN_SESSION, self.node, nonce]
-                self._add_internal_call(command, self._on_opened(now), now, opens_session=True)
+                self._add_internal_call(command, self._open_callback(now), now, opens_session=True)
         elif now >= self._renew_at:
             self._renew_at = now + self.config.lease_s / 4
-            session = self.group.session
-            self._add_internal_call([Opcode.RENEW, session], self._on_renewed(session, now), now)
+            session = self.calls.session
+            self._add_internal_call([Opcode.RENEW, session], self._renew_callback(session, now), now)
 
     def _add_internal_call(
         self,
@@ -235,26 +242,26 @@ class Replica:
         opens_session: bool = False,
     ) -> None:
         deadline = now + self.config.lease_s
-        self.group.add_first(Call(command=lambda _: command, end=end, deadline=deadline, opens_session=opens_session))
+        self.calls.add_first(Call(command=lambda _: command, end=end, deadline=deadline, opens_session=opens_session))
 
-    def _on_opened(self, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
+    def _open_callback(self, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
         def end(number: Any, error: ConsensusError | None) -> None:
-            self._opening = False
+            self._is_opening_session = False
             if error is None:
-                self.group.session = number
+                self.calls.session = number
                 self.lease.opened(number, sent_at)
                 self._renew_at = float("-inf")
 
         return end
 
-    def _on_renewed(self, session: int, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
+    def _renew_callback(self, session: int, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
         def end(_: Any, error: ConsensusError | None) -> None:
             if error is None:
                 self.lease.renewed(session, sent_at)
             elif not self.ledger.sessions.open(session):  # other errors, such as a timeout, do not end the session
                 self.lease.lost(session)
-                if self.group.session == session:
-                    self.group.session = None
+                if self.calls.session == session:
+                    self.calls.session = None
 
         return end
 

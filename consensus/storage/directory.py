@@ -28,10 +28,10 @@ from quorate.consensus.storage.records import (
     REJOIN,
     Damaged,
     FileKind,
+    decode_body,
+    encode_body,
     encode_header,
-    open_body,
     read_header,
-    seal_body,
 )
 from quorate.consensus.storage.reserve import Reserve
 from quorate.consensus.storage.segments import create_segment, is_segment
@@ -190,7 +190,7 @@ def _write_identity(disk: Disk, identity: _Identity, cluster: str, node: str) ->
     body = [list(identity.founders), identity.sync.value, identity.boot_id, identity.must_catch_up]
     file = disk.create(_IDENTITY_NEW_NAME)
     try:
-        file.write(encode_header(FileKind.IDENTITY, cluster=cluster, node=node) + seal_body(body))
+        file.write(encode_header(FileKind.IDENTITY, cluster=cluster, node=node) + encode_body(body))
         file.sync()
     finally:
         file.close()
@@ -202,7 +202,7 @@ def _read_identity(disk: Disk, cluster: str, node: str) -> _Identity:
     data = disk.read(IDENTITY_NAME)
     try:
         header = read_header(data, FileKind.IDENTITY, name=IDENTITY_NAME, cluster=cluster, node=node)
-        founders, sync, boot_id, must_catch_up = open_body(data, header.size_bytes)
+        founders, sync, boot_id, must_catch_up = decode_body(data, header.size_bytes)
     except Damaged as damage:
         raise DataDirectoryError(
             f"{IDENTITY_NAME} is damaged at byte {damage.offset} ({damage}): restore it, or {REJOIN}"

@@ -1,20 +1,21 @@
-"""The Raft log: entries in memory, and their append-only copy on disk.
+"""The Raft log: a list of `(command, index, term)` entries in memory, and its append-only copy on disk.
 
-On disk, the log is a series of *segment* files. Two *vote slots*, small redundant files, record the term, the vote and
-how far the segments reach. The *reserve* is a placeholder file that is deleted so that a vote fits on a full disk. An
-entry in memory is `(command, index, term)`.
+On disk, the log is a series of *segment* files that contain records. Bytes are never rewritten: to truncate conflicting
+entries, a *cut* record is appended. A full segment is flushed before the next one starts.
 
-`add` only buffers an entry. `sync` encodes the buffered entries, writes them together and calls `fdatasync` once. It
-then writes a *seal*, which proves to the next start that the batch was flushed. `write` does the same without the flush
-and the seal, for `--sync interval`.
+A record goes through three stages. `add` only appends it to `_pending`. It is then encoded into `_batch`, the bytes
+since the last flush, and written to the file. Finally, `sync` calls `fdatasync` once for the whole batch and appends a
+*seal* record, which proves to the next start that the batch was flushed. `write` stops before the flush, for
+`--sync interval`.
 
-Bytes are never rewritten: a *cut* record truncates conflicting entries. A full segment is flushed before the next one
-starts, so a batch never spans two segments. The term and vote are stored separately (`votes.py`). The commit index is
-not stored, because the leader sends it.
+Raft's term and vote are stored in the *vote slots*, two small redundant files (`votes.py`). These also record which
+segments exist and how far the newest was flushed, so that lost data is detected. The commit index is not stored,
+because the leader sends it.
 
-A full disk raises `DiskFull`. The partial write is truncated, and the next call writes the same bytes again. Any other
-error is permanent, because the kernel discards the pages after a failed `fdatasync` and the file's contents are
-unknown. Later calls raise the same error without touching the disk.
+A full disk raises `DiskFull`. The partial write is truncated, and the next call writes the same bytes again. So that a
+vote can still be stored, a placeholder file, the *reserve*, is deleted. Any other error is permanent, because the
+kernel discards the pages after a failed `fdatasync` and the file's contents are unknown. Later calls raise the same
+error without touching the disk.
 """
 
 from __future__ import annotations
@@ -68,12 +69,13 @@ class Journal:
         """Open a journal that `open_storage` created, or raise `DataDirectoryError`. `repairs` lists any repairs."""
         self._disk, self._reserve, self._cluster, self._node = disk, reserve, cluster, node
         self._segment_bytes_max = segment_bytes_max
-        self._votes = VoteSlots(disk, cluster=cluster, node=node)
-        found = read_segments(disk, self._votes.vote, cluster=cluster, node=node)
-        self.repairs = self._votes.repairs + found.repairs
-        self._segments: list[Segment] = found.segments
-        self._entries: list[LogEntry] = found.entries
-        self._seed, self._header_bytes = found.header.seed, found.header.size_bytes
+        self._slots = VoteSlots(disk, cluster=cluster, node=node)
+        recovered = read_segments(disk, self._slots.vote, cluster=cluster, node=node)
+        self.repairs = self._slots.repairs + recovered.repairs
+        self._segments: list[Segment] = recovered.segments
+        self._entries: list[LogEntry] = recovered.entries
+        # These describe the newest segment. Its seed is the initial value for the CRCs of its records.
+        self._seed, self._header_bytes = recovered.header.seed, recovered.header.size_bytes
         self._file: DiskFile = disk.open(self._segments[-1].name)
         self._file.sync()  # a killed process may have left unflushed bytes, which count as durable from now on
         self._broken: OSError | None = None
@@ -81,14 +83,14 @@ class Journal:
         self._pending_bytes = 0
         self._batch = bytearray()  # encoded, not yet synced
         self._written = 0  # the number of bytes of `_batch` that have been written
-        self._synced_bytes = found.end_bytes  # the flushed length of the newest segment, where `_batch` starts
-        self._roll_wanted = False
-        self._next_segment: tuple[Segment, Header, DiskFile] | None = None  # until the vote slots record it
+        self._synced_bytes = recovered.end_bytes  # the flushed length of the newest segment, where `_batch` starts
+        self._roll_wanted = False  # whether the next write must start a new segment
+        self._next_segment: tuple[Segment, Header, DiskFile] | None = None  # created, but not yet in the vote slots
         self._closed = False
         self.unsynced = False
         self.synced_index = self._entries[-1][1] if self._entries else 0
         self._next_index = self._entries[-1][1] + 1 if self._entries else None  # None allows any index
-        if not found.sealed:
+        if not recovered.sealed:
             self._seal()
 
     @property
@@ -163,7 +165,7 @@ class Journal:
         if not dropped:
             return
         with self._handling_errors():
-            self._write_vote(replace(self._vote(), first_segment=dropped[-1].number + 1))
+            self._write_slots(replace(self._slot_contents(), first_segment=dropped[-1].number + 1))
             for segment in dropped:
                 self._disk.remove(segment.name)
             self._disk.sync_directory()
@@ -179,10 +181,10 @@ class Journal:
                 with contextlib.suppress(DiskFull):  # entries that cannot be flushed were never acknowledged
                     self.sync()
                     with self._handling_errors():
-                        self._write_vote(self._vote())
+                        self._write_slots(self._slot_contents())
         finally:
             self._file.close()
-            self._votes.close()
+            self._slots.close()
             if self._next_segment is not None:
                 _, _, file = self._next_segment
                 file.close()
@@ -192,13 +194,13 @@ class Journal:
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
         """Store the term and vote, and flush both slots. Errors are as for `sync`, and leave the old vote in effect."""
         with self._handling_errors():
-            self._write_vote(replace(self._vote(), term=term, voted_for=votedForNodeId))
+            self._write_slots(replace(self._slot_contents(), term=term, voted_for=votedForNodeId))
 
     def getCurrentTerm(self) -> int:
-        return self._votes.vote.term
+        return self._slots.vote.term
 
     def getVotedForNodeId(self) -> str | None:
-        return self._votes.vote.voted_for
+        return self._slots.vote.voted_for
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
         """Do nothing, because a stored commit index could be beyond the end of the log."""
@@ -245,7 +247,7 @@ class Journal:
                 node=self._node,
             )
         segment, header, file = self._next_segment
-        self._write_vote(replace(self._vote(), last_segment=segment.number, synced_bytes=header.size_bytes))
+        self._write_slots(replace(self._slot_contents(), last_segment=segment.number, synced_bytes=header.size_bytes))
         self._next_segment = None
         self._file.close()
         self._file = file
@@ -304,21 +306,21 @@ class Journal:
         offset = self._synced_bytes
         self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=offset, offset=offset, seed=self._seed)
         with contextlib.suppress(DiskFull), self._handling_errors():
-            self._votes.mark_end(self._segments[-1].number, offset)
+            self._slots.mark_end(self._segments[-1].number, offset)
             self._write_batch()
 
-    def _vote(self) -> Vote:
+    def _slot_contents(self) -> Vote:
         """Return the current term and vote, together with the journal's current end."""
-        return replace(self._votes.vote, last_segment=self._segments[-1].number, synced_bytes=self._synced_bytes)
+        return replace(self._slots.vote, last_segment=self._segments[-1].number, synced_bytes=self._synced_bytes)
 
-    def _write_vote(self, vote: Vote) -> None:
+    def _write_slots(self, vote: Vote) -> None:
         """Write the vote slots. If the disk is full, delete the reserve and try once more."""
         try:
-            self._votes.write(vote)
+            self._slots.write(vote)
         except OSError as error:
             if not is_full(error) or not self._reserve.release():
                 raise
-            self._votes.write(vote)
+            self._slots.write(vote)
 
     @contextlib.contextmanager
     def _handling_errors(self) -> Iterator[None]:

@@ -1,21 +1,24 @@
-"""The formats of the files in a node's data directory, and the scan that validates a journal segment.
-
-The *journal* is the Raft log, stored in *segment* files. Its records are written in batches, with one flush per batch.
-A record is a log entry, a *cut* that truncates the log from an index on, or a seal.
+"""The formats of the files in a node's data directory, and the scan that validates the Raft log at startup.
 
 Every file starts with a header: magic number, format version, header length, msgpack `[cluster, node, ...]`, zero
 padding to a multiple of 8, and CRC32C. Future formats must keep this layout, so that a newer version is reported as
 such and not as corruption.
 
-A journal record is 8-byte aligned: u32 length, u32 CRC32C, u64 index, u64 term, u64 batch, u8 kind, a 3-byte marker,
-and the payload. The CRC is seeded from the file's header and the record's offset, so a record from another file, from
-another offset or inside a payload is never accepted.
+The Raft log, or *journal*, is stored in append-only *segment* files. Their records are written in batches, with one
+flush per batch. There are three kinds of record:
 
-*Batch* is the offset at which the record's batch starts. Everything before that offset was flushed before the batch
-began, so a valid record proves that those bytes had reached the disk. A *seal*, written directly after a flush, proves
-the same for the batch just flushed. After invalid bytes, the scan searches for the markers of further records. If one
-proves that the invalid bytes were flushed, the file is corrupt. Otherwise they are a torn write that was never
-acknowledged; the pages of one batch can reach the disk in any order.
+- An *entry* is one Raft log entry.
+- A *cut* truncates the log from an index on.
+- A *seal* is written directly after a flush, to show that the flush completed.
+
+A record is 8-byte aligned: u32 length, u32 CRC32C, u64 index, u64 term, u64 offset of its batch, u8 kind, a constant
+3-byte marker, and the payload. The CRC is seeded from the file's header and the record's offset, so a record from
+another file, from another offset or inside a payload is never accepted.
+
+Invalid bytes are either a torn write, which was never acknowledged and can be dropped, or corruption of flushed data.
+Valid records after them do not settle this, because the pages of one batch can reach the disk in any order. But a batch
+starts only after everything before it was flushed, and a seal starts a batch. The scan therefore searches on for
+markers. If it finds a valid record whose batch starts after the invalid bytes, the file is corrupt.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from quorate.consensus.errors import DataDirectoryError
 
 FORMAT_VERSION = 2  # format 1 had the two files `journal` and `vote`, without headers
 RECORD_BYTES_MAX = 1 << 24  # entries are below 64 KiB, so a length above this is corrupt
-# The advice in error messages about a damaged directory.
+# The advice in error messages about a damaged directory. The ledger is the state that Raft replicates.
 REJOIN = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
 
 LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
@@ -42,7 +45,7 @@ _MARKER = b"QJR"
 _MARKER_NUMBER = int.from_bytes(_MARKER, "little")
 _RECORD = struct.Struct("<IIQQQI")  # length, CRC, index, term, batch, and the kind with the marker
 _CHECKED = struct.Struct("<QQQI")  # the fields of `_RECORD` that the CRC covers: all but the first 8 bytes
-_LENGTHS = struct.Struct("<II")  # length and CRC
+_LENGTH_AND_CRC = struct.Struct("<II")
 _MARKER_OFFSET = _RECORD.size - len(_MARKER)
 _PADDING = tuple(bytes(count) for count in range(8))
 _HEADER = struct.Struct("<4sHH")  # magic number, format version and header length
@@ -114,18 +117,18 @@ def read_header(data: bytes, kind: FileKind, *, name: str, cluster: str | None, 
     return Header(size_bytes=size, cluster=found_cluster, node=found_node, extra=tuple(extra), seed=crc32c(data[:size]))
 
 
-def seal_body(value: object) -> bytes:
+def encode_body(value: object) -> bytes:
     """Encode a small value with its length and checksum. It never moves, so the checksum needs no seed."""
     body = msgpack.packb(value)
-    return _LENGTHS.pack(len(body), crc32c(body)) + bytes(body)
+    return _LENGTH_AND_CRC.pack(len(body), crc32c(body)) + bytes(body)
 
 
-def open_body(data: bytes, offset: int) -> Any:
-    """Decode the value that `seal_body` encoded at `offset`, or raise `Damaged`."""
-    start = offset + _LENGTHS.size
+def decode_body(data: bytes, offset: int) -> Any:
+    """Decode the value that `encode_body` encoded at `offset`, or raise `Damaged`."""
+    start = offset + _LENGTH_AND_CRC.size
     if start > len(data):
         raise Damaged(offset, "the record is truncated")
-    length, checksum = _LENGTHS.unpack_from(data, offset)
+    length, checksum = _LENGTH_AND_CRC.unpack_from(data, offset)
     body = data[start : start + length]
     if length == 0 or len(body) != length or crc32c(body) != checksum:
         raise Damaged(offset, "the checksum does not match")
@@ -141,7 +144,7 @@ def encode_record(kind: int, index: int, term: int, payload: bytes, *, batch: in
     """Encode a journal record that will be written at `offset`, in the batch that starts at offset `batch`."""
     checked = _CHECKED.pack(index, term, batch, kind | _MARKER_NUMBER << 8) + payload
     checksum = crc32c(checked, (seed + offset) & _32_BITS)
-    return _LENGTHS.pack(len(payload), checksum) + checked + _PADDING[-(_RECORD.size + len(payload)) & 7]
+    return _LENGTH_AND_CRC.pack(len(payload), checksum) + checked + _PADDING[-(_RECORD.size + len(payload)) & 7]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

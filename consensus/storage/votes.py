@@ -25,10 +25,10 @@ from quorate.consensus.storage.records import (
     REJOIN,
     Damaged,
     FileKind,
+    decode_body,
+    encode_body,
     encode_header,
-    open_body,
     read_header,
-    seal_body,
 )
 
 SLOT_NAMES = ("vote.0", "vote.1")
@@ -90,7 +90,7 @@ class VoteSlots:
 
     def mark_end(self, segment: int, synced_bytes: int) -> None:
         """Record how far the journal has been flushed, without flushing this record."""
-        self._files[0].write_at(_END_MARK_OFFSET, seal_body([segment, synced_bytes]))
+        self._files[0].write_at(_END_MARK_OFFSET, encode_body([segment, synced_bytes]))
 
     def close(self) -> None:
         for file in self._files:
@@ -113,7 +113,7 @@ def _header(cluster: str, node: str) -> bytes:
 def _with_end_mark(vote: Vote, mark: bytes) -> Vote:
     """Return `vote` with the journal's end taken from the end mark, if the mark is readable and further ahead."""
     try:
-        segment, synced_bytes = open_body(mark, 0)
+        segment, synced_bytes = decode_body(mark, 0)
     except Damaged:
         return vote
     if (segment, synced_bytes) <= (vote.last_segment, vote.synced_bytes):
@@ -122,7 +122,7 @@ def _with_end_mark(vote: Vote, mark: bytes) -> Vote:
 
 
 def _encode(counter: int, vote: Vote) -> bytes:
-    body = seal_body([counter, vote.term, vote.voted_for, vote.first_segment, vote.last_segment, vote.synced_bytes])
+    body = encode_body([counter, vote.term, vote.voted_for, vote.first_segment, vote.last_segment, vote.synced_bytes])
     if len(body) > SLOT_BYTES:
         raise ValueError(f"the node id {vote.voted_for!r} is too long for a vote")
     return body.ljust(SLOT_BYTES, b"\0")
@@ -131,5 +131,5 @@ def _encode(counter: int, vote: Vote) -> bytes:
 def _read(data: bytes, name: str, cluster: str, node: str) -> tuple[int, Vote]:
     """Return a slot's write counter and its vote, or raise `Damaged`."""
     header = read_header(data, FileKind.VOTE, name=name, cluster=cluster, node=node)
-    counter, term, voted_for, first, last, synced = open_body(data, header.size_bytes)
+    counter, term, voted_for, first, last, synced = decode_body(data, header.size_bytes)
     return counter, Vote(term=term, voted_for=voted_for, first_segment=first, last_segment=last, synced_bytes=synced)

@@ -55,7 +55,7 @@ class LinkSetup:
     """Manages connections until they are linked. No method blocks.
 
     `links` is the caller's mapping of the current links, which this class only reads. `own` describes this node in
-    handshakes, and `identity` has its TLS contexts, or is `None` without TLS.
+    handshakes, and `tls` has its TLS contexts, or is `None` without TLS.
     """
 
     def __init__(
@@ -67,14 +67,12 @@ class LinkSetup:
         resolver: Resolver,
         links: Mapping[str, Connection],
         buffer: memoryview,
-        identity: TlsIdentity | None,
+        tls: TlsIdentity | None,
     ) -> None:
         self._own, self._listener = own, listener
         self._selector, self._links, self._buffer = selector, links, buffer
-        self._identity = identity
-        self.dialer = Dialer(
-            own.node, selector=selector, resolver=resolver, identity=identity, failed=self._unreachable
-        )
+        self._tls = tls
+        self.dialer = Dialer(own.node, selector=selector, resolver=resolver, identity=tls, failed=self._log_unreachable)
         self._writer = FrameWriter()
         self._log_limit = LogLimiter()
         self._now = 0.0
@@ -118,7 +116,7 @@ class LinkSetup:
             sock, host = accepted
             if len(self._unidentified) >= UNIDENTIFIED_MAX:
                 self._evict_one()
-            cipher = None if self._identity is None else Cipher(self._identity.server, is_server=True)
+            cipher = None if self._tls is None else Cipher(self._tls.server, is_server=True)
             connection = Connection(
                 Stream(sock, cipher),
                 state=ConnectionState.GREETING if cipher is None else ConnectionState.SECURING,
@@ -156,15 +154,15 @@ class LinkSetup:
         except BlockingIOError:
             pass
         except NotTls as error:
-            self._without_tls(connection, error.data)
+            self._on_plaintext_peer(connection, error.data)
         except FrameTooLong as error:
             self._refuse(connection, Refusal(reason=Reason.TOO_LONG, detail=str(error)))
         except FrameError as error:
             self._refuse(connection, Refusal(reason=Reason.RUBBISH, detail=str(error)))
         except OSError as error:
-            self._failed(connection, error)
+            self._on_socket_error(connection, error)
         if connection.state is ConnectionState.LINKED:
-            self._release(connection)
+            self._untrack(connection)
             self.dialer.end(connection.peer)
             self._log_limit.forget(connection.peer)
             return True
@@ -175,7 +173,7 @@ class LinkSetup:
         """Read from the socket, and handle handshake messages until the connection is linked or ends."""
         data = connection.stream.read(self._buffer)
         if data is None:
-            self._end(connection, f"{connection.who} closed the connection during the handshake")
+            self._abandon(connection, f"{connection.who} closed the connection during the handshake")
             return
         cipher = connection.stream.cipher
         if cipher is None and connection.received_at is None and data.startswith(TLS_PREFIX):
@@ -208,7 +206,7 @@ class LinkSetup:
                     connection.state, connection.protocol = ConnectionState.WELCOMED, reply.protocol
                     self._send(connection, reply)
             case Welcome() if connection.is_outgoing:
-                answer = answer_welcome(message, self._own, connection.peer, _certified(connection))
+                answer = answer_welcome(message, self._own, connection.peer, _certificate_uris(connection))
                 if isinstance(answer, Refusal):
                     self._refuse(connection, answer)
                 else:
@@ -217,13 +215,13 @@ class LinkSetup:
             case Confirm() if connection.state is ConnectionState.WELCOMED:
                 connection.state = ConnectionState.LINKED
             case Refusal() if connection.is_outgoing:
-                self._was_refused(connection, message)
+                self._on_refusal(connection, message)
             case _:
                 raise FrameError(f"unexpected {type(message).__name__.lower()} message during the handshake")
 
     def _answer_incoming(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
         """Decide on a hello. If it is welcomed, drop any other handshake with the same peer."""
-        reply = answer_hello(hello, self._own, _certified(connection))
+        reply = answer_hello(hello, self._own, _certificate_uris(connection))
         if isinstance(reply, Refusal):
             return reply
         peer = hello.own.node
@@ -253,7 +251,7 @@ class LinkSetup:
             self.log_problem(who or connection.who, refusal.reason, refusal.detail)
         cipher = connection.stream.cipher
         if connection.is_outgoing or (cipher is not None and not cipher.is_ready):
-            self._end(connection, "")
+            self._abandon(connection, "")
             return
         try:
             self._send(connection, refusal)
@@ -267,13 +265,13 @@ class LinkSetup:
         connection.watch(self._selector)
         connection.deadline = self._now + LINGER_S
 
-    def _was_refused(self, connection: Connection, refusal: Refusal) -> None:
+    def _on_refusal(self, connection: Connection, refusal: Refusal) -> None:
         """End an outgoing connection that the peer has refused."""
         if refusal.reason is not Reason.CROSSED:
             self.log_problem(connection.peer, refusal.reason, f"{connection.peer} refuses this node: {refusal.detail}")
-        self._end(connection, "")
+        self._abandon(connection, "")
 
-    def _without_tls(self, connection: Connection, data: bytes) -> None:
+    def _on_plaintext_peer(self, connection: Connection, data: bytes) -> None:
         """Handle a peer that does not use TLS although this node does. Only a refusal is accepted from such a peer."""
         if not connection.is_outgoing:
             connection.stream.cipher = None  # so that the peer can read the reason
@@ -282,29 +280,29 @@ class LinkSetup:
             return
         refusal = _refusal_in(data)
         if refusal is not None:
-            self._was_refused(connection, refusal)
+            self._on_refusal(connection, refusal)
         else:
             detail = f"{connection.peer} does not use TLS: set --tls-dir on all nodes"
             self._refuse(connection, Refusal(reason=Reason.TLS_EXPECTED, detail=detail))
 
-    def _failed(self, connection: Connection, error: OSError) -> None:
+    def _on_socket_error(self, connection: Connection, error: OSError) -> None:
         if isinstance(error, ssl.SSLError):
             self.log_problem(connection.who, Reason.CERTIFICATE, tls_trouble(error, connection.who))
-            self._end(connection, "")
+            self._abandon(connection, "")
         else:
-            self._end(connection, error.strerror or str(error))
+            self._abandon(connection, error.strerror or str(error))
 
     def _time_out(self, connection: Connection) -> None:
         if connection.state is ConnectionState.LEAVING:
             self._close(connection)
         elif connection.state is ConnectionState.CONNECTING:
-            self._end(connection, f"no answer within {HANDSHAKE_S:g} s")
+            self._abandon(connection, f"no answer within {HANDSHAKE_S:g} s")
         else:
             part = "TLS" if connection.state is ConnectionState.SECURING else "the handshake"
             detail = f"{connection.who} did not complete {part} within {HANDSHAKE_S:g} s"
             self._refuse(connection, Refusal(reason=Reason.SILENT, detail=detail))
 
-    def _unreachable(self, peer: str, detail: str) -> None:
+    def _log_unreachable(self, peer: str, detail: str) -> None:
         if detail:
             self.log_problem(peer, Reason.UNREACHABLE, f"cannot connect to {peer}: {detail}")
 
@@ -313,7 +311,7 @@ class LinkSetup:
         busiest = Counter(other.host for other in self._unidentified).most_common(1)[0][0]
         self._close(next(other for other in self._unidentified if other.host == busiest))
 
-    def _end(self, connection: Connection, detail: str) -> None:
+    def _abandon(self, connection: Connection, detail: str) -> None:
         """Close a connection that did not become a link. `detail` is logged if the connection was outgoing."""
         if connection.is_outgoing:
             self.dialer.failed(connection, detail, self._now)
@@ -321,10 +319,10 @@ class LinkSetup:
             self._close(connection)
 
     def _close(self, connection: Connection) -> None:
-        self._release(connection)
+        self._untrack(connection)
         connection.close(self._selector)
 
-    def _release(self, connection: Connection) -> None:
+    def _untrack(self, connection: Connection) -> None:
         """Stop tracking a connection that has become a link or is being closed."""
         self._unidentified.pop(connection, None)
         if self._welcomed.get(connection.peer) is connection:
@@ -332,7 +330,7 @@ class LinkSetup:
         self.dialer.release(connection)
 
 
-def _certified(connection: Connection) -> frozenset[str] | None:
+def _certificate_uris(connection: Connection) -> frozenset[str] | None:
     """Return the URIs in the peer's certificate, or `None` without TLS."""
     cipher = connection.stream.cipher
     return None if cipher is None else cipher.certified()

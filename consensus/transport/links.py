@@ -130,7 +130,7 @@ class SocketLinks:
             resolver=self._resolver,
             links=self._links,
             buffer=self._buffer,
-            identity=self.identity,
+            tls=self.identity,
         )
 
     def send(self, peer: str, message: dict[str, Any]) -> bool:

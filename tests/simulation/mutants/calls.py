@@ -48,7 +48,7 @@ def call_ids_are_reused() -> None:
 
     def same(self: Any, **parts: Any) -> None:
         init(self, **parts)
-        self.group.proposer = zlib.crc32(parts["node"].encode())
+        self.calls.proposer = zlib.crc32(parts["node"].encode())
 
     Replica.__init__ = same  # type: ignore[method-assign]
 
@@ -58,7 +58,7 @@ def no_deadlines() -> None:
 
 
 def nothing_is_proposed_again() -> None:
-    group_commit.REPEAT_FIRST_S = math.inf  # type: ignore[assignment]
+    group_commit.RESEND_FIRST_S = math.inf  # type: ignore[assignment]
 
 
 def new_commands_are_proposed_at_once() -> None:
@@ -74,7 +74,7 @@ def a_refusal_raises() -> None:
 
 
 def overtaken_changes_are_repeated() -> None:
-    group_commit.GroupCommit.regrouped = lambda self, group, now: None
+    group_commit.GroupCommit.end_membership_changes = lambda self, members, now: None
 
 
 def deadlines_are_seen_after_proposing() -> None:
@@ -83,6 +83,6 @@ def deadlines_are_seen_after_proposing() -> None:
 
     def late(self, wait_s):
         step(self, wait_s)
-        expire(self.group, self._clock())
+        expire(self.calls, self._clock())
 
     Replica.step = late

@@ -264,7 +264,7 @@ def test_a_change_of_the_group_ends_when_another_comes_first_and_other_calls_go_
     if is_proposed:
         group.propose(0.0, TIME_MS)
 
-    group.regrouped(("a", "b"), 0.1)
+    group.end_membership_changes(("a", "b"), 0.1)
 
     assert ends.seen == [("same", ["a", "b"]), ("other", OutcomeUnknown)]
     assert [entry.commands for entry in proposed(group, 4.0)] == [[[Opcode.RESERVE, 1, 3]]]

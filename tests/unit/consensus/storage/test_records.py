@@ -18,12 +18,12 @@ from quorate.consensus.storage.records import (
     Header,
     LogEntry,
     Scan,
+    decode_body,
+    encode_body,
     encode_header,
     encode_record,
-    open_body,
     read_header,
     scan,
-    seal_body,
 )
 
 pytestmark = pytest.mark.unit
@@ -96,16 +96,16 @@ def test_a_file_of_another_kind_is_damage_and_any_node_may_be_asked_for() -> Non
 
 
 def test_a_sealed_body_is_whole_or_damage() -> None:
-    data = b"head" + seal_body([1, "a", None])
+    data = b"head" + encode_body([1, "a", None])
 
-    assert open_body(data, 4) == [1, "a", None]
+    assert decode_body(data, 4) == [1, "a", None]
     for place in range(4, len(data)):
         with pytest.raises(Damaged):
-            open_body(data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :], 4)
+            decode_body(data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :], 4)
         with pytest.raises(Damaged):
-            open_body(data[:place], 4)
+            decode_body(data[:place], 4)
     with pytest.raises(Damaged):
-        open_body(bytes(64), 4)
+        decode_body(bytes(64), 4)
 
 
 def test_records_of_every_length_come_back() -> None:
