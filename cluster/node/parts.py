@@ -173,7 +173,7 @@ class Parts:
             dead_topic(prefix),
             durable,
             ttl_s=settings.result_ttl_s,
-            handed_out=ledger.high_water,
+            first_unissued_key=ledger.high_water,
             failed=failed,
         )
 

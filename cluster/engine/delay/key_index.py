@@ -46,7 +46,7 @@ class KeyIndex:
             chunks.popleft()
         return Span(max(first, chunks[-1].stop) if chunks else first, end)
 
-    def read(self, partition: PartitionId, keys: Sequence[int], span: Span) -> None:
+    def add(self, partition: PartitionId, keys: Sequence[int], span: Span) -> None:
         """Index the keys in `span`, which must follow the partition's previously indexed offsets."""
         chunks = self._chunks.setdefault(partition, deque())
         if chunks and len(chunks[-1].keys) + len(keys) <= CHUNK_RECORDS:

@@ -133,7 +133,7 @@ class ResultIndex:
     def has_expired(self, at_ms: int, now_ms: int) -> bool:
         return at_ms + self._ttl_ms <= now_ms
 
-    def read(self, partition: int, offset: int, at_ms: int, key: int, value: bytes, now_ms: int) -> None:
+    def add(self, partition: int, offset: int, at_ms: int, key: int, value: bytes, now_ms: int) -> None:
         """Index a result record. The records of a partition must be passed in order."""
         if self.has_expired(at_ms, now_ms):
             self._mark_gone(BitMap64([key]))
@@ -154,7 +154,7 @@ class ResultIndex:
             while self._records > self._records_max:
                 self._drop_chunk()
 
-    def miss_below(self, floor: int) -> None:
+    def assume_gone_below(self, floor: int) -> None:
         """Record that results of keys below `floor` may have been deleted before this node could read them."""
         self._unread_below = max(self._unread_below, floor)
         self.floor = max(self.floor, floor)

@@ -24,7 +24,7 @@ class SettledDead:
         self._settled = BitMap64()
         self._places: dict[str, None] = {}
 
-    def read(self, key: bytes, one: DeadRecord | Settlement) -> None:
+    def add(self, key: bytes, one: DeadRecord | Settlement) -> None:
         """Apply the next record of the dead-letter topic. `key` is its Kafka key."""
         if len(key) > 8:
             key = b""  # too long for a task key
@@ -48,9 +48,9 @@ class SettledDead:
         """Return whether a record is settled. One that is not a task has key 0 and is identified by `place`."""
         return key in self._settled if key else place in self._places
 
-    def open_count(self) -> int:
+    def unsettled_count(self) -> int:
         """Return the number of tasks with an unsettled dead record. A few of them may have succeeded later."""
         return len(self._dead) - len(self._settled)
 
-    def open_keys(self) -> list[int]:
+    def unsettled_keys(self) -> list[int]:
         return list(self._dead - self._settled)

@@ -179,7 +179,7 @@ def copies_of(found: Any) -> int:
     return min(len(part.replicas) for part in found.partitions.values())
 
 
-def keep_for(
+def set_retention(
     kafka: KafkaAccess | str, topic: str, kept_s: float, segment_s: float, *, timeout_s: float = 8.0
 ) -> str | None:
     """Set a topic's retention to `kept_s`, with no size limit. Return None, or the reason for a failure.

@@ -1,13 +1,15 @@
-"""Finds the due time of a delayed task by scanning the delay tiers in Kafka, which any node can do.
+"""Finds the due time of a delayed task by its key (its integer ID), for status queries.
 
-A lookup indexes the records that were not read before. The index is dropped a minute after the last lookup, so it costs
-nothing while idle. If there are too many records to read in time, the answer is marked as incomplete and the next
-lookup continues the scan.
+Delayed tasks wait in *delay tiers*, Kafka topics in which every record waits equally long. Any node can answer a lookup
+by scanning those topics. While it scans, it builds an index of which offset ranges (*spans*) contain which keys, so a
+later lookup reads only the spans with its keys and the records that are new. If there are too many records to read in
+time, the answer is marked as incomplete, and the next lookup continues the scan. The index is dropped a minute after
+the last lookup, so it costs nothing while idle.
 
-A delay tier is a Kafka topic in which every record waits equally long. A task's key is its integer ID. When an operator
-runs a delayed task early, its record is *replaced* with a copy. The ledger (`KeyService`, the state that Raft
-replicates) records this as a *binding* of a string that names the old record. Once the binding is confirmed, the old
-record is ignored.
+A lookup must skip records that are obsolete. When an operator runs a delayed task early, `early_runs.py` stores a copy
+that is due now, but cannot remove the old record. It instead confirms the old record's *replacement ID*, a string
+derived from that record, in the state that Raft replicates (`KeyService`, or the ledger). A record whose replacement ID
+is confirmed is ignored.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ from quorate.consensus import KeyService
 
 FIND_S = 3.0  # less than a client's timeout for one node
 IDLE_TIMEOUT_S = 60.0
-CACHE_KEYS_MAX = 50_000  # cached due times; more than concurrent lookups can ask for
+CACHE_KEYS_MAX = 50_000  # more than concurrent lookups can ask for, so that each finds its due times in the cache
 TRACEBACKS_CHARACTERS_MAX = 32 << 20  # in the cache
 
 _log = logging.getLogger(__name__)
@@ -48,8 +50,7 @@ _log = logging.getLogger(__name__)
 class Due(NamedTuple):
     """When a delayed record is due, in Unix milliseconds, and what happens then.
 
-    `error` and `traceback` are those of the previous attempt, if any. `replacement` is the ledger value that is
-    bound if `early_runs.py` replaces this record.
+    `error` and `traceback` are those of the previous attempt, if any. `replacement` is the record's replacement ID.
     """
 
     at_ms: int
@@ -60,7 +61,7 @@ class Due(NamedTuple):
 
 
 def is_confirmed(keys: KeyService, value: str) -> bool:
-    """Return whether the local replica of the ledger has a confirmed binding of this value."""
+    """Return whether the local replica of the ledger has `value`, a replacement ID, as confirmed."""
     binding = keys.binding(value)
     return binding is not None and binding.confirmed
 
@@ -68,37 +69,38 @@ def is_confirmed(keys: KeyService, value: str) -> bool:
 class DelayLookup:
     """Looks up delayed tasks by key. Thread-safe. Only one lookup reads at a time, which bounds the cost.
 
-    `is_confirmed(replacement)` returns whether a record has been replaced with a copy by `early_runs.py`.
+    `is_confirmed(replacement)` returns whether the record with this replacement ID has been replaced with a copy.
     """
 
     def __init__(
         self, kafka: KafkaAccess | str, prefix: str, is_confirmed: Callable[[str], bool] = lambda _value: False
     ) -> None:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
-        self._is_confirmed = is_confirmed
+        self._is_replaced = is_confirmed
         self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None
-        self._reader: Consumer | None = None  # open only while lookups arrive
+        self._consumer: Consumer | None = None  # open only while lookups arrive
         self._index = KeyIndex()  # which offset ranges (spans) contain which keys
         self._cache: OrderedDict[int, Due] = OrderedDict()  # the newest last
-        self._absent: dict[int, float] = {}  # key -> start of a scan that missed it, for callers that were waiting
-        self._pending: set[int] = set()  # keys of callers that are waiting for the lock
+        # For each key that a recent scan did not find, when that scan started.
+        self._not_found_at: dict[int, float] = {}
+        self._waiting_keys: set[int] = set()  # keys of callers that are waiting for the lock
         self._last_lookup_at = math.inf
 
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
         """Return the due times of those `keys` that are delayed, and whether the search was complete."""
         now = time.monotonic()
         deadline = now + min(timeout_s, FIND_S)
-        self._pending.update(keys)  # the next scan also looks for these
+        self._waiting_keys.update(keys)  # the next scan also looks for these
         if not self._read_lock.acquire(timeout=max(0.0, deadline - now)):
             return {}, False
         try:
             is_complete = True
             # No scan is needed for a key that is cached, or that was missed by a scan that started after this call.
-            if not all(self._is_cached(key) or self._absent.get(key, 0.0) >= now for key in keys):
-                wanted, self._pending = {*keys, *self._pending}, set()
+            if not all(self._is_cached(key) or self._not_found_at.get(key, 0.0) >= now for key in keys):
+                wanted, self._waiting_keys = {*keys, *self._waiting_keys}, set()
                 is_complete = self._fill_cache(wanted, deadline)
-            self._pending.difference_update(keys)
+            self._waiting_keys.difference_update(keys)
             return {key: self._cache[key] for key in keys if self._is_cached(key)}, is_complete
         finally:
             self._read_lock.release()
@@ -122,10 +124,10 @@ class DelayLookup:
         """Drop the cache and close the Kafka clients if there was no recent lookup. Call this periodically."""
         if time.monotonic() - self._last_lookup_at > IDLE_TIMEOUT_S and self._read_lock.acquire(blocking=False):
             self._index, self._cache, self._last_lookup_at = KeyIndex(), OrderedDict(), math.inf
-            for client in (self._reader, self._ends):
+            for client in (self._consumer, self._ends):
                 if client is not None:
                     client.close()
-            self._reader = self._ends = None
+            self._consumer = self._ends = None
             self._read_lock.release()
 
     def _fill_cache(self, keys: set[int], deadline: float) -> bool:
@@ -135,9 +137,9 @@ class DelayLookup:
         for key in wanted:
             self._cache.pop(key, None)
         is_complete = self._scan(set(wanted), self._cache_due_time, deadline)
-        self._absent = {key: at for key, at in self._absent.items() if at > now - FIND_S}
+        self._not_found_at = {key: at for key, at in self._not_found_at.items() if at > now - FIND_S}
         if is_complete:
-            self._absent |= dict.fromkeys(wanted - self._cache.keys(), now)
+            self._not_found_at |= dict.fromkeys(wanted - self._cache.keys(), now)
         characters = sum(len(due.traceback) for due in self._cache.values())
         while len(self._cache) > CACHE_KEYS_MAX or characters > TRACEBACKS_CHARACTERS_MAX:
             characters -= len(self._cache.popitem(last=False)[1].traceback)
@@ -146,7 +148,7 @@ class DelayLookup:
     def _is_cached(self, key: int) -> bool:
         """Return whether a future due time is cached. A past one is stale, as the task may be waiting for a retry."""
         due = self._cache.get(key)
-        return due is not None and due.at_ms > time.time() * 1000 and not self._is_confirmed(due.replacement)
+        return due is not None and due.at_ms > time.time() * 1000 and not self._is_replaced(due.replacement)
 
     def _scan(self, missing: set[int], on_record: Callable[[int, Delayed], bool], deadline: float) -> bool:
         """Pass the records of `missing` keys to `on_record`, which returns whether that key needs no further search.
@@ -155,27 +157,31 @@ class DelayLookup:
         """
         self._last_lookup_at = time.monotonic()
         try:
-            reader = self._reader = self._reader or self._new_reader(deadline)
-            unread = self._unread(reader, deadline)
+            consumer = self._consumer = self._consumer or self._new_consumer(deadline)
+            unread = self._unindexed_spans(consumer, deadline)
             indexed = self._index.spans(missing)
             # First read the indexed spans that contain the keys, one per partition at a time, and then the new records.
             for number in range(max(map(len, indexed.values()), default=0)):
                 next_spans = {partition: spans[number] for partition, spans in indexed.items() if number < len(spans)}
-                if not self._read(reader, next_spans, missing, on_record, deadline):
+                if not self._read(consumer, next_spans, missing, on_record, deadline):
                     return False
-            return not missing or self._read(reader, unread, missing, on_record, deadline, self._index.read)
+            return not missing or self._read(consumer, unread, missing, on_record, deadline, self._index.add)
         except (KafkaException, Unavailable) as error:
             _log.debug("delays_not_looked_up why=%s", error)
             return False
 
-    def _new_reader(self, deadline: float) -> Consumer:
-        reader = span_consumer(self._kafka, group=self._group)
+    def _new_consumer(self, deadline: float) -> Consumer:
+        consumer = span_consumer(self._kafka, group=self._group)
         # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
-        reader.list_topics(timeout=_left_s(deadline))
-        return reader
+        consumer.list_topics(timeout=_left_s(deadline))
+        return consumer
 
-    def _unread(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:
-        """Return the unindexed spans. Commits are read before ends, so that a task that changes tiers is found."""
+    def _unindexed_spans(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:
+        """Return each partition's span from its committed offset to its end, without the part that is indexed.
+
+        The ends are read again after the committed offsets, so that a task that moves to another tier meanwhile is in
+        one of the spans.
+        """
         if self._ends is None:
             self._ends = TopicEnds(self._kafka, self._topics)
         initial_ends = self._ends.read(_left_s(deadline))
@@ -192,23 +198,23 @@ class DelayLookup:
 
     def _read(
         self,
-        reader: Consumer,
+        consumer: Consumer,
         spans: Mapping[PartitionId, Span],
         missing: set[int],
         on_record: Callable[[int, Delayed], bool],
         deadline: float,
-        remember: Callable[[PartitionId, Sequence[int], Span], None] = lambda partition, keys, span: None,
+        add_to_index: Callable[[PartitionId, Sequence[int], Span], None] = lambda partition, keys, span: None,
     ) -> bool:
-        """Read until no key is missing. Return False on a timeout with keys missing. Raises `Unavailable`."""
-        for partition, messages, span in read_spans(reader, spans, silence_s=_left_s(deadline)):
+        """Read `spans` until no key is missing. Return False if the deadline passes first. Raises `Unavailable`."""
+        for partition, messages, span in read_spans(consumer, spans, silence_s=_left_s(deadline)):
             keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
             if keys:
-                remember(partition, keys, span)
+                add_to_index(partition, keys, span)
             for key, message in zip(keys, messages, strict=True):
                 if key in missing:
                     with contextlib.suppress(RecordError):
                         delayed = decode_delayed(message.value())
-                        if not self._is_confirmed(replacement_of(key, delayed)) and on_record(key, delayed):
+                        if not self._is_replaced(replacement_of(key, delayed)) and on_record(key, delayed):
                             missing.remove(key)
             if not missing:
                 return True
@@ -217,7 +223,7 @@ class DelayLookup:
         return True
 
     def _cache_due_time(self, key: int, delayed: Delayed) -> bool:
-        """Cache a record's due time. Past ones are ignored, because the task has moved on or has a later record."""
+        """Cache a record's due time and return True, unless it has passed: the task may then have a later record."""
         if delayed.due_ms <= time.time() * 1000:
             return False
         due = Due(
@@ -235,7 +241,7 @@ def _left_s(deadline: float) -> float:
 
 
 def _recency(delayed: Delayed) -> tuple[int, int]:
-    """Return a sort key for the records of one task: the attempts that came before, then the due time."""
+    """Return a sort key for the records of one task: the number of earlier attempts (`after`), then the due time."""
     try:
         return decode_envelope(delayed.value).after, delayed.due_ms
     except RecordError:

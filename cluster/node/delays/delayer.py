@@ -1,17 +1,20 @@
-"""The thread that reads this node's partitions of the delay tiers, and releases tasks when they are due.
+"""The thread that reads this node's partitions of the delay tiers, and passes tasks on when they are due.
 
-A delay tier is a Kafka topic in which every record waits equally long. `engine/delay/delay_flow.py` decides what
-happens next: a record moves to a shorter tier or to the task topic, or a short task is offered directly to this node's
-flow thread. The thread sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's
-wall clock. The clock is read on every iteration, so a clock step is noticed and logged.
+A *delay tier* is a Kafka topic in which every record waits equally long. When a record's wait ends, `DelayFlow` decides
+what happens to it, and this thread carries that out. Usually the record *moves* to a shorter tier or to the task topic.
+To save that round trip, a short task that is due is instead *offered* to the *sink*, the thread that starts this node's
+tasks. The sink later reports each offered task as complete, or gives it back.
 
-While a partition is handed over, none of its tasks is released. Running tasks are claimed and their records move to the
-task topic, the offsets are committed, and the next owner reads the rest again.
+The thread sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's wall clock.
 
-The flow thread is the one thread that owns a node's queues and its tasks in flight. Ownership comes as *grants*: a
-grant for number N covers partition N of every tier, and its epoch changes with the owner. A *claim* is an entry in the
-replicated ledger that gives one node the right to run a task, and a *mark* records there that the task was executed. An
-*origin* (`RecordOrigin`) identifies a batch of offered tasks.
+Partitions are assigned through the *ledger*, the state that Raft replicates, and not by Kafka's consumer groups. A
+*grant* for number N gives this node partition N of every tier. When a grant is marked as leaving, the thread performs a
+*handover* to the next owner:
+
+1. It stops passing on the partition's tasks.
+2. It has the sink *claim* the offered tasks that are still running. A claim is an entry in the ledger that keeps other
+   nodes from starting a task. Their records then move to the task topic.
+3. It commits the offsets and reports the grant as *released*. The next owner reads the remaining records.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from confluent_kafka import Message
 
@@ -58,11 +61,11 @@ from quorate.cluster.values.log.topics import DUE, dead_topic, delay_topic, dela
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
-POLL_S = 0.05  # other threads cannot interrupt a poll, so their messages wait this long
-FAST_POLL_S = 0.005  # the same during a handover, and just after an offer that may be given back
-BATCH_S = 0.002  # between two firings, so that many due tasks are handled in batches
+POLL_S = 0.05  # other threads cannot interrupt a poll, so their callbacks wait up to this long
+FAST_POLL_S = 0.005  # used during a handover, and just after an offer, which the sink may give back immediately
+TICK_INTERVAL_S = 0.002  # the least time between two rounds of due tasks, so that they are handled in batches
 COMMIT_EVERY_S = 0.2
-COMMIT_TIMEOUT_S = 1.0  # in a handover; without the commit, the next owner only reads some records again
+HANDOVER_COMMIT_TIMEOUT_S = 1.0  # a handover then continues without the commit, and the next owner rereads some records
 DELETE_EVERY_S = 30.0
 SLOW_CHECK_EVERY_S = 1.0  # how often to look for offered tasks that run too long
 OFFERED_MAX = 10_000  # further due tasks go to the task topic
@@ -72,17 +75,24 @@ ABOVE_ALL_OFFSETS = 2**63
 log = logging.getLogger(__name__)
 
 
+class _PendingCommit(NamedTuple):
+    """Offsets that may be committed once the ledger flush with this ticket has finished."""
+
+    offsets: list[tuple[TierPartition, int]]
+    flush_ticket: int
+
+
 class DueTaskSink(Protocol):
-    """The flow thread, which runs due tasks. Each offered offset comes back through `complete` or `give_back`."""
+    """Runs due tasks. It reports each offered offset to `Delayer.complete` or `Delayer.give_back`."""
 
     def offer_due(self, records: RawRecords) -> None: ...
 
     def revoked(self, origin: RecordOrigin) -> None:
-        """Claim the tasks from this source that are still running."""
+        """Start no more tasks of this offered batch, and claim those that are still running."""
 
 
 class Delayer:
-    """The `PartitionReader` of the delay tiers.
+    """The `delay` thread. The partition keeper gives it grants through `assign`, and polls `has_released`.
 
     Args:
         kafka: How to reach the brokers.
@@ -92,7 +102,7 @@ class Delayer:
         sink: Receives short tasks that are due.
         name: The Kafka client ID.
         lane_for: Returns the current lane of a handler and kind.
-        flushes: Delays a commit until the marks below it are on disk.
+        flushes: Delays a commit until the ledger has the outcomes of the committed tasks on disk.
         failed: Called if the thread dies.
         wall_s: The clock by which tasks are due.
     """
@@ -111,41 +121,41 @@ class Delayer:
         failed: Callable[[BaseException], None],
         wall_s: Callable[[], float] = time.time,
     ) -> None:
-        self._keys, self._sink, self._lane_for, self._flushes, self._wall_s = keys, sink, lane_for, flushes, wall_s
+        self._ledger, self._sink, self._lane_for, self._flushes, self._wall_s = keys, sink, lane_for, flushes, wall_s
         self._consumer, self._deleter = TierConsumer(kafka, prefix, name), RecordDeleter(kafka)
         self._tier_delays = delay_topics(prefix)
         routes = Routes(
             tasks=tasks_topic(prefix),
-            queue=self._queue,
+            queue=self._queue_of,
             tier=partial(delay_topic, prefix),
-            room=self._capacity_for,
+            room=self._offer_capacity,
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
         )
-        # The decision logic, not to be confused with the flow thread, which is `sink`.
-        self._flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))
-        self._runs = DueRuns()  # the tasks that were offered to the sink and have not come back
+        self._delay_flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))
+        self._offered = DueRuns()  # the tasks that were offered to the sink and have not come back
         self._truncation = TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())
         self._moves: ReliableStore[Move] = ReliableStore(
-            producer, lambda: None, lambda move, index: self._flow.is_wanted(move.records[index])
+            producer, lambda: None, lambda move, index: self._delay_flow.is_wanted(move.records[index])
         )
         self._callbacks: deque[Callable[[], None]] = deque()  # filled by other threads, one per offered record at most
         # By partition number. `assign` sets the new grants, and this thread then applies them.
         self._new_grants: Mapping[int, Grant] = {}
         self._grants: Mapping[int, Grant] = {}
-        self._leaving: dict[int, float] = {}  # number -> until when its handover waits for the commit
+        self._handover_deadlines: dict[int, float] = {}  # the deadline of each handover, by partition number
         self._released: set[tuple[int, int]] = set()  # number and epoch of each finished handover
-        self._partitions: dict[PartitionId, TierPartition] = {}
+        self._partitions: dict[PartitionId, TierPartition] = {}  # the current assignment of each owned partition
         self._assignment_count = 0
-        self._flushing: tuple[list[tuple[TierPartition, int]], int] | None = None  # offsets, and the awaited flush
-        self._to_delete: dict[PartitionId, int] = {}
+        self._pending_commit: _PendingCommit | None = None
+        self._to_delete: dict[PartitionId, int] = {}  # committed offsets, below which Kafka may delete the records
         self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
         self._thread = WatchedThread("delay", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
 
     @property
     def counters(self) -> dict[str, int]:
-        return {**self._flow.counters, "near": self._flow.near}
+        """`near` is the number of tasks that wait in memory until they are due."""
+        return {**self._delay_flow.counters, "near": self._delay_flow.near}
 
     @property
     def trouble(self) -> str:
@@ -165,8 +175,8 @@ class Delayer:
         return (number, epoch) in self._released
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
-        """Report that offered tasks are marked. Any thread may call this."""
-        self._callbacks.append(lambda: self._flow.ran(self._runs.end(origin, offsets)))
+        """Report that the ledger has recorded offered tasks as executed. Any thread may call this."""
+        self._callbacks.append(lambda: self._delay_flow.ran(self._offered.end(origin, offsets)))
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None:
         """Return offered tasks, so that they move to the task topic. Any thread may call this."""
@@ -180,8 +190,8 @@ class Delayer:
                 self._step()
             # The node is stopping, so hand over all partitions.
             self._apply_grants({number: grant._replace(is_leaving=True) for number, grant in self._grants.items()})
-            deadline = time.monotonic() + COMMIT_TIMEOUT_S
-            while self._leaving and time.monotonic() < deadline:
+            deadline = time.monotonic() + HANDOVER_COMMIT_TIMEOUT_S
+            while self._handover_deadlines and time.monotonic() < deadline:
                 self._step()
         finally:
             self._consumer.close()
@@ -190,19 +200,21 @@ class Delayer:
         """Drop the partitions that were lost, begin the requested handovers, and start reading new partitions."""
         for number, old in self._grants.items():
             if number not in grants or grants[number].epoch != old.epoch:
-                self._drop(number)
+                self._drop_partitions(number)
                 self._released.discard((number, old.epoch))
         self._grants, gained = grants, []
         for number, grant in grants.items():
             if not grant.is_leaving:
                 partitions = [(topic, number) for topic, count in self._consumer.counts.items() if number < count]
                 gained += [each for each in partitions if each not in self._partitions]
-            elif number not in self._leaving and not self.has_released(number, grant.epoch):
-                self._leaving[number] = time.monotonic() + COMMIT_TIMEOUT_S
-                self._flow.leave(number)
+            elif number not in self._handover_deadlines and not self.has_released(number, grant.epoch):
+                self._handover_deadlines[number] = time.monotonic() + HANDOVER_COMMIT_TIMEOUT_S
+                self._delay_flow.leave(number)
         for topic, number in gained:
             assigned = self._new_assignment((topic, number))
-            self._flow.assigned(assigned, self._tier_delays[topic], self._now_ms(), is_clean=grants[number].is_clean)
+            self._delay_flow.assigned(
+                assigned, self._tier_delays[topic], self._now_ms(), is_clean=grants[number].is_clean
+            )
         if gained:
             self._consumer.assign(gained)
 
@@ -212,30 +224,30 @@ class Delayer:
         assigned = self._partitions[partition] = TierPartition(*partition, self._assignment_count)
         return assigned
 
-    def _drop(self, number: int) -> None:
+    def _drop_partitions(self, number: int) -> None:
         """Stop reading this partition number of every tier, and revoke the tasks that were offered from it."""
-        self._leaving.pop(number, None)
+        self._handover_deadlines.pop(number, None)
         if partitions := [each for each in self._partitions if each[1] == number]:
             self._consumer.unassign(partitions)
         for each in partitions:
             self._truncation.forget(each)
-            self._flow.revoked(self._partitions.pop(each))
-        for origin in self._runs.drop(number):
+            self._delay_flow.revoked(self._partitions.pop(each))
+        for origin in self._offered.drop(number):
             self._sink.revoked(origin)
 
     def _step(self) -> None:
-        """Wait for a record or the next due time, fire the due tasks, and then do the periodic work."""
-        next_ms, now = self._flow.next_ms(), time.monotonic()
-        wait_s = FAST_POLL_S if self._leaving or now < self._fast_poll_until else POLL_S
+        """Wait for a record or the next due time, pass on the due tasks, and then do the periodic work."""
+        next_ms, now = self._delay_flow.next_ms(), time.monotonic()
+        wait_s = FAST_POLL_S if self._handover_deadlines or now < self._fast_poll_until else POLL_S
         if next_ms is not None:
             wait_s = min(wait_s, max(next_ms / 1000 - self._wall_s(), self._next_tick - now, 0.0))
         first = self._consumer.poll(wait_s)
         if jumped_s := self._clock.jumped_s(self._wall_s(), time.monotonic()):
             log.warning("clock_jumped by_s=%.3f: delayed tasks now follow the new system time", jumped_s)
-        # Firing comes before reading, which may take long, but not before a change of ownership.
-        may_fire = self._new_grants == self._grants and time.monotonic() >= self._next_tick
-        if may_fire and (instructions := self._flow.tick(self._now_ms())):
-            self._next_tick = time.monotonic() + BATCH_S
+        # Handle due tasks before the new records, which may take long to read. Wait if the grants have changed.
+        may_tick = self._new_grants == self._grants and time.monotonic() >= self._next_tick
+        if may_tick and (instructions := self._delay_flow.tick(self._now_ms())):
+            self._next_tick = time.monotonic() + TICK_INTERVAL_S
             self._execute(instructions)
         if first is not None:
             self._read_messages(self._consumer.records(first))
@@ -243,24 +255,27 @@ class Delayer:
             self._callbacks.popleft()()
         now = time.monotonic()
         for move, indexes in self._moves.stored(now):
-            self._flow.moves_acked([move.records[index] for index in indexes])
+            self._delay_flow.moves_acked([move.records[index] for index in indexes])
         self._moves.send_again(now)
-        if self._leaving or now >= self._next_slow_check:
+        if self._handover_deadlines or now >= self._next_slow_check:
             self._next_slow_check = now + SLOW_CHECK_EVERY_S
             self._revoke_slow_runs(now)
             self._deleter.close_if_idle()
-        if self._leaving or now >= self._next_commit:
+        if self._handover_deadlines or now >= self._next_commit:
             self._next_commit = now + COMMIT_EVERY_S
             self._commit()
-        if self._leaving:
-            self._release(now)
+        if self._handover_deadlines:
+            self._finish_handovers(now)
         if now >= self._next_delete:
             self._next_delete = now + DELETE_EVERY_S
             self._deleter.delete_below(self._to_delete)
             self._to_delete = {}
 
     def _read_messages(self, messages: Sequence[Message]) -> None:
-        """Pass the records to `DelayFlow` by partition. A truncated partition starts a new assignment."""
+        """Pass the records to `DelayFlow` by partition.
+
+        If Kafka has truncated a partition, its offsets are reused for other records, so it gets a new assignment.
+        """
         groups: dict[PartitionId, list[TierRecord]] = {}
         for message in messages:
             topic, number, offset = record_position(message)
@@ -269,13 +284,13 @@ class Delayer:
             if self._truncation.is_truncated(partition, offset, message.leader_epoch()):
                 log.warning("log_became_shorter topic=%s partition=%d offset=%d", topic, number, offset)
                 former = self._partitions[partition]
-                self._execute(self._flow.read(former, groups.pop(partition, []), self._now_ms()))
+                self._execute(self._delay_flow.read(former, groups.pop(partition, []), self._now_ms()))
                 self._to_delete.pop(partition, None)
-                self._flow.truncated(former, self._new_assignment(partition), self._now_ms())
+                self._delay_flow.truncated(former, self._new_assignment(partition), self._now_ms())
             record = TierRecord(offset, message.timestamp()[1], message.key(), message.value())
             groups.setdefault(partition, []).append(record)
         for partition, records in groups.items():
-            self._execute(self._flow.read(self._partitions[partition], records, self._now_ms()))
+            self._execute(self._delay_flow.read(self._partitions[partition], records, self._now_ms()))
 
     def _execute(self, instructions: Sequence[Instruction]) -> None:
         for instruction in instructions:
@@ -295,71 +310,70 @@ class Delayer:
         now = time.monotonic()
         self._fast_poll_until = now + POLL_S
         by_partition: dict[TierPartition, list[MovingRecord]] = {}
-        for moving in sorted(run.records):  # they fire in the order of their due times, but offsets must ascend
+        for moving in sorted(run.records):  # they arrive in order of due time, but the sink needs ascending offsets
             by_partition.setdefault(moving.tier_partition, []).append(moving)
         for records in by_partition.values():
-            origin = self._runs.begin(run.queue, records, now)
+            origin = self._offered.begin(run.queue, records, now)
             _, offsets, keys, values = zip(*records, strict=True)
-            # If a previous owner may have died while running these tasks, all of them are suspect and must be claimed.
-            self._sink.offer_due(
-                RawRecords(origin, keys, values, offsets, suspect_below=ABOVE_ALL_OFFSETS * run.is_taken_over)
-            )
+            # The sink claims the tasks below this offset: all of them if a previous owner may have died running them.
+            suspect_below = ABOVE_ALL_OFFSETS if run.is_taken_over else 0
+            self._sink.offer_due(RawRecords(origin, keys, values, offsets, suspect_below=suspect_below))
 
     def _requeue(self, origin: RecordOrigin, offsets: Sequence[int], must_claim: bool) -> None:
         """Move offered tasks to the task topic. With `must_claim`, they will be claimed before they run."""
-        records = self._runs.end(origin, offsets)
+        records = self._offered.end(origin, offsets)
         if must_claim:
             records = [moving._replace(value=to_be_claimed(moving.value)) for moving in records]
-        self._execute(self._flow.requeue(origin.queue, records))
+        self._execute(self._delay_flow.requeue(origin.queue, records))
 
     def _revoke_slow_runs(self, now: float) -> None:
         """Revoke offered tasks that are slow or being handed over, and requeue each once it has been claimed."""
-        for origin in self._runs.give_up(now, self._leaving):
+        for origin in self._offered.give_up(now, self._handover_deadlines):
             self._sink.revoked(origin)
-        revoked = self._runs.given_up()
+        revoked = self._offered.given_up()
         keys = [decode_key(moving.key) for _, moving in revoked]
-        claims = self._keys.claims(keys)  # read first, because a claim disappears when its key is executed
-        for (origin, moving), claim, is_executed in zip(revoked, claims, self._keys.executed(keys), strict=True):
+        claims = self._ledger.claims(keys)  # read first, because a claim disappears when its key is executed
+        for (origin, moving), claim, is_executed in zip(revoked, claims, self._ledger.executed(keys), strict=True):
             if is_executed:
-                self._flow.ran(self._runs.end(origin, [moving.offset]))
+                self._delay_flow.ran(self._offered.end(origin, [moving.offset]))
             elif claim is not None:
                 self._requeue(origin, [moving.offset], must_claim=True)
 
     def _commit(self) -> None:
-        """Commit the finished offsets, once the ledger has flushed the marks of their tasks to disk."""
-        if self._flushing is None and (offsets := self._flow.to_commit()):
-            self._flushing = offsets, self._flushes.ticket()
-        if self._flushing is not None and self._flushes.is_over(self._flushing[1]):
-            flushed_offsets, _ = self._flushing
-            for assigned, offset in flushed_offsets:
+        """Commit the finished offsets, once the ledger has flushed the outcomes of their tasks to disk."""
+        if self._pending_commit is None and (offsets := self._delay_flow.to_commit()):
+            self._pending_commit = _PendingCommit(offsets, self._flushes.ticket())
+        if self._pending_commit is not None and self._flushes.is_over(self._pending_commit.flush_ticket):
+            for assigned, offset in self._pending_commit.offsets:
                 if self._partitions.get(partition := assigned[:2]) == assigned:
-                    self._flow.committed(assigned, offset)
+                    self._delay_flow.committed(assigned, offset)
                     self._to_delete[partition] = offset
                     self._consumer.store(partition, offset, self._truncation.epoch_before(partition, offset))
-            self._flushing = None
+            self._pending_commit = None
         self._consumer.commit()
 
-    def _release(self, now: float) -> None:
-        """Finish the handovers that have no unclaimed task left, and whose commit is confirmed or overdue."""
-        running = self._runs.numbers()
-        uncommitted = {assigned.partition for assigned, _ in self._flow.to_commit()} | self._consumer.unconfirmed()
-        for number, deadline in list(self._leaving.items()):
+    def _finish_handovers(self, now: float) -> None:
+        """Release each leaving grant that has no offered task left, once its commit is confirmed or overdue."""
+        running = self._offered.numbers()
+        uncommitted = {assigned.partition for assigned, _ in self._delay_flow.to_commit()}
+        uncommitted |= self._consumer.unconfirmed()
+        for number, deadline in list(self._handover_deadlines.items()):
             if number not in running and (
-                now >= deadline or not (self._flow.is_moving(number) or number in uncommitted)
+                now >= deadline or not (self._delay_flow.is_moving(number) or number in uncommitted)
             ):
-                self._drop(number)
+                self._drop_partitions(number)
                 self._released.add((number, self._grants[number].epoch))
 
     def _now_ms(self) -> int:
-        """Return the wall clock rounded down, so that no task fires early."""
+        """Return the wall clock rounded down, so that no task counts as due early."""
         return int(self._wall_s() * 1000)
 
-    def _queue(self, delayed: Delayed) -> QueueId:
+    def _queue_of(self, delayed: Delayed) -> QueueId:
         """Return the queue that a task joins when it is due."""
         envelope = decode_envelope(delayed.value)
         return queue_of(envelope, delayed.queue, self._lane_for(envelope.handler, envelope.kind))
 
-    def _capacity_for(self, queue: QueueId, wanted: int) -> int:
-        """Return how many of `wanted` tasks may be offered directly: only short ones that are to run when due."""
+    def _offer_capacity(self, queue: QueueId, wanted: int) -> int:
+        """Return how many of `wanted` tasks may be offered to the sink. They must be short and have priority `DUE`."""
         is_short = queue.priority == DUE and queue.lane in SHORT_LANES
-        return min(wanted, max(0, OFFERED_MAX - len(self._runs))) if is_short else 0
+        return min(wanted, max(0, OFFERED_MAX - len(self._offered))) if is_short else 0

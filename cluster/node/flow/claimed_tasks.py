@@ -1,13 +1,17 @@
-"""Feeds events to `TaskLife` and carries out its instructions, for tasks that need a claim.
+"""Performs the I/O for tasks that must be claimed before they run, such as retries and exactly-once tasks.
 
-The flow thread owns this object, and calls `turn` after each batch of events. Ledger calls go through `LedgerCalls`,
-checks and runs go to the executor, and Kafka writes go through `ReliableStore`. Claimed runs are interrupted two
-seconds before the node's lease ends. The executor also knows when the lease ends, in case this process is suspended.
+A *claim* is an entry in the *ledger*, the state that Raft replicates (`KeyService`), that gives one node the right to
+run a task. If an earlier attempt may have taken effect, the node first runs the task's *check*, a user's function that
+looks for that effect. When the task has finished, the node *marks* it as executed in the ledger.
 
-The flow thread is the one thread that owns a node's queues and its tasks in flight. `KeyService` is this node's access
-to the ledger, the state that Raft replicates. A *claim* there gives this node the right to run a task while its *lease*
-lasts, and a *mark* records the task as executed. A *check* is a user's function that reports whether an earlier attempt
-took effect. The executor runs checks and handlers in worker processes.
+`TaskLife` is the state machine that decides these steps, and does no I/O. This module feeds it events and carries out
+its instructions. Ledger calls go through `LedgerCalls`, and Kafka writes through `ReliableStore`. Checks and handlers
+go to the *executor*, which runs them in worker processes.
+
+Claims are valid only while the node renews its *lease* in the ledger. If it cannot, claimed runs are interrupted two
+seconds before the lease ends. The executor also knows when the lease ends, in case this process is suspended.
+
+Only the node's *flow thread*, which dispatches all tasks, uses this object. It calls `turn` after each batch of events.
 """
 
 from __future__ import annotations
@@ -74,8 +78,10 @@ ToStore = StoreResults | StoreRetry | StoreDead
 class ClaimedTasks:
     """Performs the I/O for `TaskLife`, the state machine of claimed tasks.
 
-    It appends the tasks to offer to the executor to `runs`, and completed or returned records to `settled`. `starting`
-    counts, by handler and kind, the tasks that need a worker slot once their claim or check is answered.
+    The caller collects the output from two lists. `runs` has the tasks that are ready for the executor. `settled` has
+    the Kafka records that this node is done with, because their task is complete or must return to its queue.
+
+    `starting` counts, by handler and kind, the tasks that will need a worker slot once their claim or check is answered.
     """
 
     def __init__(
@@ -91,13 +97,13 @@ class ClaimedTasks:
         wake: Callable[[], None],
     ) -> None:
         self._prefix, self._keys, self._executor = retrying.prefix, keys, executor
-        self._retrying, self.store, self._notes = retrying, store, notes
+        self._retry_planner, self.store, self._run_history = retrying, store, notes
         self._settled = settled
         self._ledger_calls = LedgerCalls(keys, wake)
         self.failures = FailureLog()
         self._checks: list[Task] = []
         self._starting: dict[int, tuple[str, str]] = {}  # the handler and kind of each key counted in `starting`
-        self.session, self._has_lease, self._lease_sent = 0, True, (0, 0.0)
+        self.session, self._has_lease, self._lease_in_executor = 0, True, (0, 0.0)
         self.life = life
         self.runs: list[Task] = []
         self.starting: Counter[tuple[str, str]] = Counter()
@@ -114,8 +120,7 @@ class ClaimedTasks:
         with_results: list[Outcome] = []
         endings: list[RunEnd] = []
         for outcome in outcomes:
-            # A check is identified by `seq`, which is the key under which `TaskLife` knows the task.
-            if outcome.checked is not None:
+            if outcome.checked is not None:  # the outcome of a check, whose `seq` is the key of the checked task
                 self.counters["checked"] += 1
                 self._release_slots([outcome.seq])
                 answer, why = outcome.checked
@@ -135,7 +140,7 @@ class ClaimedTasks:
             else:
                 with_results.append(outcome)
         run_s = {one.key: one.wall_s for one in outcomes if one.status is Status.DONE and one.checked is None}
-        for key in self._notes.chosen(list(run_s)):  # the history keeps only a sample of successful runs
+        for key in self._run_history.chosen(list(run_s)):  # the history keeps only a sample of successful runs
             self._record_run(key, RunState.DONE, run_s=run_s[key])
         if without_results:
             self.handle(RunsSucceeded(keys=without_results), now)
@@ -152,7 +157,7 @@ class ClaimedTasks:
             self.handle(WriteAcked(keys=keys), now)
         self.store.send_again(now)
         for event in self._ledger_calls.events(now):
-            self._count(event)
+            self._count_answer(event)
             self.handle(event, now)
         self._check_lease(now)
         due = self.life.next_due()
@@ -176,8 +181,8 @@ class ClaimedTasks:
     def _check_lease(self, now: float) -> None:
         """Pass the lease to the executor, and notify `TaskLife` of a new session or a lost or regained lease."""
         session, until = self._keys.lease()
-        if (session, until) != self._lease_sent:
-            self._lease_sent = session, until
+        if (session, until) != self._lease_in_executor:
+            self._lease_in_executor = session, until
             self._executor.hold(session, until)
         if not session:
             return
@@ -195,15 +200,15 @@ class ClaimedTasks:
         if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
             ending = Ending.FAILED  # only some of the workers have the handler
         if ending in (Ending.FAILED, Ending.DIED):
-            self._notes.failed(key, outcome.wall_s)
-        return describe_end(ending, outcome, record, self._retrying)
+            self._run_history.failed(key, outcome.wall_s)
+        return describe_end(ending, outcome, record, self._retry_planner)
 
     def _record_run(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
         """Record a run in the history. A run without a claim counts as the first attempt."""
         record = self.life.record(key)
         if record is not None:
             attempt, _ = self.life.holds(key)
-            self._notes.note(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
+            self._run_history.note(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
 
     def _send_checks(self) -> None:
         try:
@@ -214,8 +219,11 @@ class ClaimedTasks:
             pass  # the node is stopping, and the next owner recovers the unchecked tasks
         self._checks = []
 
-    def _count(self, event: Event) -> None:
-        """Update the counters, the reserved slots and the history for an answer of the ledger."""
+    def _count_answer(self, event: Event) -> None:
+        """Update the counters, the reserved slots and the history for an answer of the ledger.
+
+        A mark is *overtaken* if another node has taken over the task. A task is *in doubt* if its check could not tell.
+        """
         counters = self.counters
         match event:
             case ClaimAnswered():
@@ -231,7 +239,7 @@ class ClaimedTasks:
                 counters["overtaken"] += overtaken
                 counters[event.outcome] += len(event.keys) - overtaken
                 if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
-                    for key in self._notes.chosen(event.keys):
+                    for key in self._run_history.chosen(event.keys):
                         self._record_run(key, RunState(event.outcome))
             case DoubtAnswered():
                 counters["doubted"] += len(event.doubted)
@@ -269,13 +277,13 @@ class ClaimedTasks:
                 records = list(zip(map(encode_key, keys), results, strict=True))
                 self.store.store(instruction, results_topic(self._prefix), records)
             case StoreRetry() | StoreDead():
-                self._store(instruction)
+                self._store_failure(instruction)
             case Complete() | GiveBack():
                 self._settled.append(instruction)
             case _:
                 assert_never(instruction)
 
-    def _store(self, instruction: StoreRetry | StoreDead) -> None:
+    def _store_failure(self, instruction: StoreRetry | StoreDead) -> None:
         """Log a failure, add it to the history, and write the task's retry or dead-letter record to Kafka."""
         record = self.life.record(instruction.key)
         assert record is not None, "a copy of a task that is not here"
@@ -286,7 +294,7 @@ class ClaimedTasks:
                 self.failures.retrying(
                     envelope.handler, instruction.key, instruction.attempt, instruction.after_s, instruction.error
                 )
-                self._notes.note(
+                self._run_history.note(
                     instruction.key,
                     record.value,
                     RunState.FAILED,
@@ -294,18 +302,18 @@ class ClaimedTasks:
                     error=instruction.error,
                     after_s=instruction.after_s,
                 )
-                forward = retry_record(instruction, record, self._retrying, now_ms)
+                forward = retry_record(instruction, record, self._retry_planner, now_ms)
                 topic, value = forward.topic, forward.value
             case StoreDead():
                 self.failures.died(envelope.handler, instruction.key, instruction.attempt, instruction.reason)
-                self._notes.note(
+                self._run_history.note(
                     instruction.key,
                     record.value,
                     RunState(instruction.outcome),
                     attempt=instruction.attempt,
                     error=instruction.reason,
                 )
-                topic, value = dead_topic(self._prefix), dead_record(instruction, record, self._retrying, now_ms)
+                topic, value = dead_topic(self._prefix), dead_record(instruction, record, self._retry_planner, now_ms)
             case _:
                 assert_never(instruction)
         self.store.store(instruction, topic, [(encode_key(instruction.key), value)])

@@ -1,17 +1,19 @@
-"""The one thread that owns a node's queues and its tasks in flight.
+"""The *flow thread*, the one thread that decides which tasks start on this node and follows them until they end.
 
-It feeds events to `TaskQueues` and carries out the instructions. Everything reaches it through one inbox: records from
-the scanner, messages from other nodes, due tasks from the delay tiers, and outcomes from the executor. Each
-pass through its loop is called a *turn*.
+Everything reaches it through one inbox. Each pass through its loop, called a *turn*, handles the items in the inbox and
+starts as many tasks as there is capacity for. The items come from four sources:
 
-`TaskQueues` decides which queued tasks start next. It keeps an *index* of the unfinished records in this node's
-partitions, and *lends* tasks to nodes with free workers. `TasksInFlight` takes over the tasks that start here. A record
-is *settled* when it is completed, or given back to its queue. An *origin* (`RecordOrigin`) names the queue and the
-partition of records.
+- The *scanner* reads this node's partitions of the task topic.
+- The *delayer* offers delayed tasks that have become due.
+- The *executor* runs tasks in worker processes, and reports their outcomes.
+- Other nodes send messages, because a node *lends* its queued tasks to nodes with free workers.
 
-The scanner reads the task topic, the delay tiers are the topics in which delayed tasks wait, and the executor runs
-tasks in worker processes. `context.keys` is the ledger, the state that Raft replicates, where a *claim* is the right to
-run a task and a *mark* records it as executed. It also carries the messages between nodes.
+The thread connects two objects. `TaskQueues` keeps an in-memory *index* of the queued records, and decides what to
+start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` takes over each
+task that starts here, until its record is *settled*: either completed, or given back to its queue.
+
+`context.keys` is the *ledger*, the state that Raft replicates. A *mark* there records a task as executed, and a *claim*
+keeps other nodes from starting a task. The ledger's connections also carry the messages between nodes.
 """
 
 from __future__ import annotations
@@ -55,8 +57,8 @@ from quorate.cluster.watched_thread import WatchedThread
 TICK_S, IDLE_TICK_S = 0.05, 0.25
 DRAIN_POLL_S = 0.02
 WAITERS_EXPECTED_S = 30.0  # after a caller has waited for a task, more callers are expected for this long
-HELD_BYTES_MAX = 256 << 20  # of records in flight; above it, nothing is dispatched
-COUNTERS = (
+HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
+COUNTERS = (  # the counters of `TaskQueues`, which are reported even while they are 0
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
 )
@@ -65,15 +67,15 @@ _log = logging.getLogger(__name__)
 
 
 class DueSource(Protocol):
-    """The delayer, as the source of due tasks."""
+    """The delayer, which must be told whether each task that it offered was completed or given back."""
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None: ...
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None: ...
 
 
-class Connection(Protocol):
-    """The partition keeper, which knows whether the local replica of the ledger is current."""
+class LeaderContact(Protocol):
+    """Reports whether this node has lost contact with the Raft leader, so that its ledger may be outdated."""
 
     @property
     def is_cut_off(self) -> bool: ...
@@ -83,10 +85,10 @@ class FlowThread:
     """The `flow` thread. Any thread may use the public attributes and methods.
 
     Attributes:
-        is_drained: Set this to start no more tasks here. Waiting tasks are still lent.
-        waiting: How many tasks wait outside the executor or are on offer, by handler and kind. This demand decides the
-            node's shares of cluster-wide limits and the size of its pools.
-        tenants_changed: Set when `allot_tenants` should be called soon.
+        is_drained: Set this to start no more tasks here. Queued tasks are still lent to other nodes.
+        waiting: How many tasks this node could start if it had the capacity, by handler and kind. This decides the
+            node's shares of cluster-wide limits and the size of its worker pools.
+        tenants_changed: Set when this node's shares of per-tenant limits should be updated with `allot_tenants`.
     """
 
     def __init__(
@@ -104,8 +106,9 @@ class FlowThread:
         cache_bytes = context.settings.cache_mb << 20
         self._queues = TaskQueues(context.keys, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
+        # Writes the records that `TaskQueues` wants copied to the end of the task topic, until Kafka acknowledges them.
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
-        # Methods of `TasksInFlight` for other threads.
+        # Other threads call these methods of `TasksInFlight`, which documents them, through this object.
         self.retried, self.died = tasks.retried, tasks.died
         self.envelope, self.keys_in_flight = tasks.envelope, tasks.keys
         self.is_running, self.origin, self.lose_ledger = tasks.is_task_running, tasks.origin, tasks.life.lose_ledger
@@ -114,10 +117,10 @@ class FlowThread:
         self.tenants_changed = threading.Event()
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
-        self._publish_at = self._awaited_until_at = 0.0  # monotonic times
+        self._next_publish_at = self._waiters_expected_until = 0.0  # monotonic times
         self._thread = WatchedThread("flow", self._run, failed)
 
-    def start(self, delayer: DueSource, connection: Connection) -> None:
+    def start(self, delayer: DueSource, connection: LeaderContact) -> None:
         self._delayer, self._connection = delayer, connection
         self._context.limits.on_change = self._inbox.wake
         self._context.keys.on_message = lambda peer, data: self._inbox.put(PeerMessage(peer, data))
@@ -134,36 +137,36 @@ class FlowThread:
     @property
     def has_waiters(self) -> bool:
         """Whether a caller has recently waited on this node for a task to finish."""
-        return time.monotonic() < self._awaited_until_at
+        return time.monotonic() < self._waiters_expected_until
 
     def note_waiter(self) -> None:
         """Note that a caller is waiting for a task, so that marks are sent without delay for a while."""
-        self._awaited_until_at = time.monotonic() + WAITERS_EXPECTED_S
+        self._waiters_expected_until = time.monotonic() + WAITERS_EXPECTED_S
 
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks from a delay tier if there is capacity. Each is later completed or given back."""
         self._inbox.put(records)
 
     def revoked(self, origin: RecordOrigin) -> None:
-        """Start no more of the due tasks from this source, and claim those that are running."""
+        """Start no more tasks of this batch from `offer_due`, and claim those that are running."""
         self._inbox.put(origin)
 
     def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares:
-        """Call `allot` between two turns of the flow thread."""
+        """Let `allot` update this node's shares of per-tenant limits between two turns, and return its result."""
         with self._turn_lock:
             allotted = allot(self._queues.tenants)
-            if self._queues.tenants.woken:
+            if self._queues.tenants.woken:  # a tenant that was blocked may now start tasks
                 self._inbox.wake()
         return allotted
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
-        """Call `Index.open_offsets` between two turns of the flow thread."""
+        """Return the offsets of the unfinished tasks of a handler and tenant, by partition. This waits for the turn."""
         with self._turn_lock:
             return self._queues.open_offsets(handler, tenant)
 
     def stop_running(self) -> None:
         """Offer nothing more to the executor. Call this before the executor stops."""
-        self._tasks.is_running = False
+        self._tasks.is_stopping = True
         self._inbox.put(Signal.STOP)
 
     def drain(self, timeout_s: float) -> bool:
@@ -191,7 +194,7 @@ class FlowThread:
         self._is_connected = not self._connection.is_cut_off
         tasks.follow_cancellations(now)
         for item in items:
-            self._handle(item, now, wall_ms)
+            self._handle_item(item, now, wall_ms)
         for copy, positions in self._copies.stored(now):
             queues.copied(copy, positions)
         self._copies.send_again(now)
@@ -199,21 +202,24 @@ class FlowThread:
         if self._may_start() and queues.has_candidates():
             free_bytes = HELD_BYTES_MAX - tasks.held_bytes
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
-        has_waiters = now < self._awaited_until_at or self._context.others.directory().has_waiters
+        has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
         tasks.turn(now, is_awaited=has_waiters or queues.is_handing_over)
         self._report_settled(now)
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         self._publish(now)
 
     def _may_start(self) -> bool:
-        """Return whether tasks may start: the node is connected, and not stopping, drained or isolating a task."""
-        is_active = self._tasks.is_running and self._is_connected and not self.is_drained
+        """Return whether tasks may start: the node is connected, and not stopping, drained or isolating a task.
+
+        A task that may have crashed a node is *isolated*, which means that it runs alone.
+        """
+        is_active = self._is_connected and not self._tasks.is_stopping and not self.is_drained
         return is_active and not self._tasks.life.is_isolating
 
-    def _handle(self, item: Item, now: float, wall_ms: int) -> None:
+    def _handle_item(self, item: Item, now: float, wall_ms: int) -> None:
         tasks, queues = self._tasks, self._queues
         match item:
-            case DoneKeys(keys=keys, run_s=run_s):
+            case DoneKeys(keys=keys, run_s=run_s):  # tasks that returned None
                 self._charge_tenants(run_s.items())
                 tasks.router.done(keys, run_s, now)
             case list():  # outcomes from the executor
@@ -228,11 +234,14 @@ class FlowThread:
                 self._execute(queues.offer_due(item, tasks.capacity() if self._may_start() else None), now)
             case RecordOrigin():  # from `revoked`
                 tasks.revoke(item.assignment_id, now)
-            case _:
+            case _:  # from the scanner
                 self._execute(queues.handle_log_event(item, now, wall_ms, is_connected=self._is_connected), now)
 
     def _charge_tenants(self, run_times: Iterable[tuple[int, float]]) -> None:
-        """Correct each tenant's fair share by how far its tasks' run times differed from the estimate."""
+        """Correct the worker time that fair scheduling has charged to tenants, given `(key, seconds)` of ended runs.
+
+        A task is charged its handler's mean run time when it starts, so only the difference is charged here.
+        """
         if not self._has_tenants:
             return
         capacity = self._context.executor.capacity()
@@ -253,7 +262,7 @@ class FlowThread:
         for instruction in instructions:
             match instruction:
                 case Deliver(records=records) if tasks.life.is_isolating:
-                    # A task that may have crashed its node runs alone. These were dispatched before it arrived.
+                    # These were chosen before the isolation began, and must not run beside the isolated task.
                     tasks.settled.append(GiveBack(origin=records.origin, offsets=records.offsets))
                 case Deliver(records=records, claims=claims):
                     self._queues.counters["delivered"] += len(records.offsets)
@@ -263,7 +272,7 @@ class FlowThread:
                     self._context.keys.send(peer, data)
                 case Propose(command=command):
                     self._context.keys.command_future(command)
-                case Progress():
+                case Progress():  # how far a partition is finished, to be stored in Kafka
                     self._scanner.save(instruction)
                 case Reread():
                     self._scanner.reread(instruction)
@@ -272,7 +281,7 @@ class FlowThread:
                         self._delayer.complete(origin, offsets)
                     else:
                         self._delayer.give_back(origin, offsets, instruction.was_dispatched)
-                case Discard(records=records, outcome=outcome):
+                case Discard(records=records, outcome=outcome):  # tasks that end without running
                     tasks.deliver(tasks.sorter.discard(records, outcome), now)
                 case Copy(keys=keys, values=values, partition=partition):
                     topic = tasks_topic(self._context.settings.prefix)
@@ -292,8 +301,8 @@ class FlowThread:
         if self._queues.tenants.has_news:
             self._queues.tenants.has_news = False
             self.tenants_changed.set()
-        if now >= self._publish_at:
-            self._publish_at, state = now + TICK_S, self._tasks.state
+        if now >= self._next_publish_at:
+            self._next_publish_at, state = now + TICK_S, self._tasks.state
             waiting = self._tasks.waiting()
             if self._may_start():
                 waiting += self._queues.waiting()

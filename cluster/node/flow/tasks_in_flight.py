@@ -1,12 +1,16 @@
 """The tasks that were dispatched to this node, from their delivery until they are completed or given back.
 
-Two state machines share them, and no key is in both: first runs of at-least-once tasks are in `FastPath`, and all
-others in `TaskLife`. The flow thread owns this object.
+A task is *given back* when it returns to its queue unfinished. Until then it is in one of two state machines, under its
+*key* (its integer ID):
 
-The flow thread is the one thread that owns a node's queues and its tasks in flight. A key is the integer that
-identifies a task. `TaskLife` *claims* a task in the replicated ledger before it runs, and both *mark* it there as
-executed afterward. The executor runs the tasks in worker processes. A record is *given back* when it returns to its
-queue unfinished.
+- `FastPath` has the first runs of at-least-once tasks. They start without asking the other nodes, so they are called
+  *unclaimed*.
+- `TaskLife` has all others, such as retries and exactly-once tasks. Before such a task runs, it is *claimed* in the
+  ledger (the state that Raft replicates), so that no other node runs it.
+
+Both state machines *mark* a finished task as executed in the ledger. This module connects them, and offers their ready
+tasks to the *executor*, which runs them in worker processes. Only the node's *flow thread*, which dispatches all tasks,
+changes this object.
 """
 
 from __future__ import annotations
@@ -47,8 +51,10 @@ class TasksInFlight:
     """Connects the two state machines to the executor, the ledger and Kafka.
 
     Attributes:
+        sorter: Chooses the state machine for each dispatched record.
+        router: Passes records and outcomes to the right state machine, and moves tasks between the two.
         settled: Records that were completed or given back. The caller takes them out.
-        is_running: False once the node is stopping, after which nothing is offered to the executor.
+        is_stopping: True once the node is stopping, after which nothing is offered to the executor.
     """
 
     def __init__(self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, notes: RunNotes) -> None:
@@ -56,7 +62,8 @@ class TasksInFlight:
         self._executor, self._fast_path, self.life = executor, FastPath(), TaskLife()
         self.state = LiveNodeState(context, self._fast_path, self.life)
         self.settled: list[Complete | GiveBack] = []
-        self.is_running = True
+        self.is_stopping = False
+        # The guarantee and the other rules of each handler.
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
         retrying = RetryPlanner(
             settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
@@ -71,7 +78,7 @@ class TasksInFlight:
         )
         self.router = TaskRouter(self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, notes)
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
-        self._is_full = self._is_fast_path_busy = False
+        self._is_executor_full = self._is_fast_path_busy = False
 
     def __len__(self) -> int:
         return len(self._fast_path) + len(self.life)
@@ -88,7 +95,7 @@ class TasksInFlight:
         counters["overtaken"] += self._unclaimed.overtaken
         return {
             **counters,
-            "stray_words": self.life.stray_count,
+            "stray_words": self.life.stray_count,  # events that were invalid in their task's state
             "mark_retries": self._unclaimed.ledger_retries + self._claimed.ledger_retries,
             "store_retries": self._unclaimed.store.retries + self._claimed.store.retries,
         }
@@ -140,7 +147,10 @@ class TasksInFlight:
                 self._unclaimed.handle(event)
 
     def revoke(self, assignment_id: AssignmentId, now: float) -> None:
-        """Start no more tasks of a partition assignment or loan that has ended, and claim those that are running."""
+        """Start no more tasks from a partition that was lost, or from another node that has ended its loan of them.
+
+        Those that are running are claimed, so that no other node starts them too.
+        """
         running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(assignment_id)))
         self.router.adopt(running, now, is_revoked=True)
         self._claimed.handle(claims.Revoked(assignment_id=assignment_id), now)
@@ -153,12 +163,12 @@ class TasksInFlight:
 
         `is_awaited` says whether anything waits for the marks of these tasks.
         """
-        self._unclaimed.turn(now, is_awaited=is_awaited or not self.is_running)
+        self._unclaimed.turn(now, is_awaited=is_awaited or self.is_stopping)
         self._report_fast_path(now)
         self._claimed.turn(now)
         self._offer(now)
         self._cancels.turn(now)
-        self._claimed.failures.turn(now, is_stopping=not self.is_running)
+        self._claimed.failures.turn(now, is_stopping=self.is_stopping)
 
     def capacity(self) -> Capacity:
         """Return the executor's capacity, less the tasks that were delivered and have not been offered yet."""
@@ -180,32 +190,37 @@ class TasksInFlight:
             self._claimed.handle(claims.FastPathBusy(is_busy=is_busy), now)
 
     def _offer(self, now: float) -> None:
-        """Offer the ready tasks to the executor. Cancelled ones, and all while stopping, end as returned instead."""
+        """Offer the ready tasks to the executor.
+
+        Cancelled tasks are not offered, and neither is any task while the node stops. They are treated as if the
+        executor had returned them without running them.
+        """
         runs, cancelled = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
         has_claimed = bool(self._pending or self._claimed.runs)
         self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
-        if has_claimed and self.is_running:
+        if has_claimed and not self.is_stopping:
             runs = self._with_capacity(runs, cancelled)
-        while runs and self.is_running:
+        while runs and not self.is_stopping:
             try:
                 self._executor.offer(runs[:OFFER_TASKS_MAX])
                 del runs[:OFFER_TASKS_MAX]
-                self._is_full = False
+                self._is_executor_full = False
             except ExecutorFull as error:
-                if not self._is_full:
+                if not self._is_executor_full:
                     _log.warning("executor_full", extra={"tasks": len(runs), "error": str(error)})
-                self._pending, self._is_full, runs = self._pending + runs, True, []
+                self._pending, self._is_executor_full, runs = self._pending + runs, True, []
             except ExecutorStopped:
-                if self.is_running:
+                if not self.is_stopping:
                     raise
         if runs or cancelled:
             self.router.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + cancelled], now)
 
     def _with_capacity(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
-        """Return the tasks to offer now, and keep back later attempts that have no free slot.
+        """Return the tasks to offer now, and keep retries and checked tasks in `_pending` if they have no free slot.
 
-        Their slots may have been given away while they waited to be checked. In the executor's queue they would be
-        returned, and then checked again and again. Here they get the next free slot.
+        Before such a task runs, its *check* (a user's function) may have to look for the effect of an earlier attempt.
+        Meanwhile, its worker slot may go to another task. If it then waited in the executor's queue, the executor would
+        return it, and it would be checked again and again. In `_pending` it gets the next free slot.
 
         Tasks that are paused or can no longer run here are appended to `returned`.
         """

@@ -1,14 +1,15 @@
-"""Tracks the shares of cluster-wide limits that the ledger has granted to this node.
+"""Tracks the shares of cluster-wide limits that this node holds, and requests changes to them.
 
-The ledger ensures that the shares never add up to more than the total. Only one request is outstanding at a time, so
-that a late request cannot take effect after its successor.
+A cluster-wide limit, such as 100 concurrent tasks of a handler, is divided among the nodes. Each node requests its
+`Share` from the *ledger*, the state that Raft replicates (`KeyService`). A share has the amount that the node holds and
+the amount that it wants. The ledger ensures that the held amounts never add up to more than the limit.
 
-If the session closes during a request, the key service sends the request again in the next session. A new session can
+Only one request is outstanding at a time, so that a late request cannot take effect after its successor. If a request
+fails, its result must be found out (*resolved*) before the next one is sent.
+
+Shares belong to the node's *session*, a registration in the ledger that stays open while the node renews its *lease*.
+If the session closes during a request, `KeyService` sends the request again in the next session. A new session can
 therefore start with the shares of the last request.
-
-The key service (`KeyService`) is this node's access to the ledger, the state that Raft replicates. A `Share` has the
-amount that a node holds and the amount that it wants. Shares belong to the node's *session*, which stays open while the
-node renews its *lease*.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnkno
 
 REQUEST_TIMEOUT_S = 2.0
 LEASE_LEFT_S = 3.0  # with less of the lease left, other nodes may soon get these shares
-NOTHING = Share(0, 0)
+NO_SHARE = Share(0, 0)
 
 _log = logging.getLogger(__name__)
 
 
 class _PendingRequest(NamedTuple):
-    """A ledger request whose result is not known yet."""
+    """A ledger request whose result is not known yet. It has one row per limit, and `fetch` tries to get the result."""
 
     rows: Sequence[ShareRow]
     fetch: Callable[[], list[Share]]
@@ -62,18 +63,18 @@ class HeldShares:
         if self._pending is None and self._is_new_session:
             self._is_new_session = False
             # The last request may have been applied in the new session.
-            shares = {row.name: self._keys.shares(row.name).get(self.session, NOTHING) for row in self._last_rows}
-            self._shares = {name: share for name, share in shares.items() if share != NOTHING}
+            shares = {row.name: self._keys.shares(row.name).get(self.session, NO_SHARE) for row in self._last_rows}
+            self._shares = {name: share for name, share in shares.items() if share != NO_SHARE}
         return self._pending is None
 
     @property
-    def is_unsettled(self) -> bool:
+    def is_unresolved(self) -> bool:
         """Whether the last request was refused or unanswered, and its result is still unknown."""
         return self._pending is not None
 
     def own_share(self, subject: str) -> Share:
         """Return this node's share of a limit."""
-        return self._shares.get(subject, NOTHING)
+        return self._shares.get(subject, NO_SHARE)
 
     def names(self) -> list[str]:
         """Return the subjects of which this node holds or wants a share."""
@@ -119,7 +120,7 @@ class HeldShares:
         else:
             self._pending = None
             self._shares |= {row.name: share for row, share in zip(rows, shares, strict=True)}
-            self._shares = {name: share for name, share in self._shares.items() if share != NOTHING}
+            self._shares = {name: share for name, share in self._shares.items() if share != NO_SHARE}
 
     def _read_shares(self) -> list[Share]:
         """Read the shares after a request was refused or forgotten by the ledger. Neither can take effect later."""
@@ -128,7 +129,7 @@ class HeldShares:
             self._keys.barrier(timeout_s=REQUEST_TIMEOUT_S)
         except OutcomeUnknown as error:  # this is the barrier's call ID, not the request's, so it must not be repeated
             raise NoQuorum(str(error)) from error
-        return [self._keys.shares(row.name).get(self.session, NOTHING) for row in self._pending.rows]
+        return [self._keys.shares(row.name).get(self.session, NO_SHARE) for row in self._pending.rows]
 
 
 def _granted_shares(rows: Sequence[ShareRow], fetch: Callable[[], list[int]]) -> list[Share]:

@@ -63,6 +63,6 @@ class TenantLeases:
         shares = self._shares
         if not shares.request(allotted.totals, allotted.next_request(shares.own_share, shares.others)):
             return False
-        if shares.is_unsettled:  # a full ledger refuses every request until a name is given back
+        if shares.is_unresolved:  # a full ledger refuses every request until a name is given back
             self._thread.stopping.wait(POLL_S)
         return shares.resolve()

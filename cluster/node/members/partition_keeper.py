@@ -1,16 +1,19 @@
-"""Keeps this node's partition readers in line with the partitions table, as `NodeGrants` decides.
+"""Gets this node its share of the Kafka partitions, and tells its consumers which partitions to read.
 
-A voter volunteers in that table, and is granted partition *numbers*: number N stands for partition N of the task topic
-and of every delay tier. The readers are the Kafka consumers of those topics.
+Partitions are not assigned by Kafka's consumer groups, but by a *partitions table* in the ledger, the state that Raft
+replicates (`KeyService`). The table assigns *numbers*: number N stands for partition N of the task topic and of every
+topic for delayed tasks. A voting node volunteers in the table, and receives a *grant* for each number that it owns. The
+grant's *epoch* increases whenever the number gets a new owner.
 
-The thread wakes on every change of the table and never blocks, so a handover takes two Raft commands plus the readers'
-own work. A grant is applied only after the local replica has applied the command that made it. The replica then also
-contains every mark and claim that the previous owner made before its release, so readers need no barrier.
+The table knows a node by its *session*, a numbered registration that stays open while the node renews its *lease*.
 
-The table is part of the ledger, the state that Raft replicates. A node appears there under its *session*, which stays
-open while it renews its *lease*. A *claim* is the right to run a task, a *mark* records a task as executed, and a
-*barrier* waits until the local replica has all earlier changes. A grant's *epoch* changes with its owner. The *switch*
-is the moment at which an upgraded cluster starts to use the task topic.
+This module's thread wakes on every change of the table. It asks `NodeGrants` what to do, passes the grants to the
+consumers (the *readers*), and proposes the next change to the table. To *hand over* a number, the readers finish their
+work on it, and the thread then releases it in the table. The thread never blocks, so a handover takes only two Raft
+commands plus the readers' own work.
+
+Grants are read from the local replica of the ledger. A replica that has a grant also has everything that the previous
+owner recorded about its tasks before the release, so a reader can start immediately.
 """
 
 from __future__ import annotations
@@ -35,8 +38,8 @@ from quorate.consensus import KeyService
 
 IDLE_S = 0.1
 HANDING_OVER_S = 0.005  # between two checks of the readers during a handover
-COMMAND_S = 1.0
-CUT_OFF_S = 2.0
+COMMAND_TIMEOUT_S = 1.0
+CUT_OFF_S = 2.0  # a node that has not seen the leader for this long starts no tasks
 LEAVE_WITHOUT_QUORUM_S = 1.0  # how long the readers get for their last commit when no quorum can accept the release
 
 _log = logging.getLogger(__name__)
@@ -57,9 +60,9 @@ class PartitionKeeper:
         node: This node's peer address.
         keys: The started key service, which replicates `table` and `version`.
         table: The partitions table.
-        version: The cluster version. Nothing is proposed before the switch.
+        version: The cluster version. Nothing is proposed until an upgrade from version 0.1 or 0.2 has finished.
         scanner: The reader of the task topic.
-        others: The other readers.
+        others: The readers of the topics for delayed tasks.
         is_new_cluster: Whether no earlier version has consumed these topics.
         failed: Called if a thread dies.
     """
@@ -81,25 +84,25 @@ class PartitionKeeper:
         self._node_grants = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
-        self._settled_session = NOBODY  # the last session that has received all of its partitions
+        self._fully_assigned_session = NOBODY  # the last session that has received all of its partitions
         self._leader_seen_at = -math.inf
         self._proposal: Future[Any] | None = None
         self._retry_at = 0.0
         self._wake = threading.Event()
         self._thread = WatchedThread("partitions", self._run, failed)
-        self._watch = OwnerWatch(node, keys, table, failed)
+        self._owner_watch = OwnerWatch(node, keys, table, failed)
         table.on_change = self._wake.set
 
     def start(self) -> None:
         """Start volunteering. Call this once the handlers are loaded and the readers run."""
         self._thread.start()
-        self._watch.start()
+        self._owner_watch.start()
 
     def stop(self) -> None:
         """Stop without a handover. The readers keep their current grants."""
         self._thread.stopping.set()
         self._wake.set()
-        self._watch.stop()
+        self._owner_watch.stop()
         self._thread.stop()
 
     def leave(self, timeout_s: float) -> bool:
@@ -116,7 +119,7 @@ class PartitionKeeper:
         return not self._assigned
 
     def set_drained(self, is_drained: bool) -> None:
-        """Set whether this node owns partitions only as a last resort."""
+        """Set whether an operator has drained this node. A drained node owns partitions only as a last resort."""
         self._is_drained = is_drained
         self._wake.set()
 
@@ -127,10 +130,10 @@ class PartitionKeeper:
 
     @property
     def has_drained(self) -> bool:
-        """Whether this node has handed over every number that a node that is not drained can take."""
+        """Whether this node has finished handing over. It may keep numbers that no undrained node can take."""
         session, state = self._keys.session, self._table.state
-        offer = state.volunteers.get(session or NOBODY)
-        if offer is None or not offer.is_drained:
+        volunteer = state.volunteers.get(session or NOBODY)
+        if volunteer is None or not volunteer.is_drained:
             return not self._assigned and session not in state.sessions
         owned = {number: each for number, each in enumerate(state.numbers) if each.session == session}
         return owned.keys() >= self._assigned.keys() and not any(each.is_leaving for each in owned.values())
@@ -144,7 +147,7 @@ class PartitionKeeper:
     def trouble(self) -> str:
         """Why this node is not ready, or "". A missing quorum is not a reason, because it is not this node's fault."""
         session = self._session()
-        if session in (NOBODY, self._settled_session) or self._is_drained or not self._may_own():
+        if session in (NOBODY, self._fully_assigned_session) or self._is_drained or not self._may_own():
             return ""
         return "it is waiting for its share of the partitions"
 
@@ -179,7 +182,7 @@ class PartitionKeeper:
             may_own=self._may_own(),
             is_drained=self._is_drained,
             has_trouble=any(reader.trouble for reader in self._readers),
-            # 0 until the task topic's partition count is known.
+            # How many numbers are needed, or 0 until the task topic's partition count is known.
             count=self._scanner.partition_count and min(NUMBERS_MAX, max(r.partition_count for r in self._readers)),
             is_new_cluster=self._is_new_cluster,
         )
@@ -195,9 +198,9 @@ class PartitionKeeper:
             # Is a number meant for this session, but still owned by another?
             expects_more = any(each.target == node.session != each.session for each in state.numbers)
             if node.session in state.volunteers and not expects_more:
-                self._settled_session = node.session
+                self._fully_assigned_session = node.session
         elif may_propose:
-            self._proposal = self._keys.command_future(command, timeout_s=COMMAND_S)
+            self._proposal = self._keys.command_future(command, timeout_s=COMMAND_TIMEOUT_S)
             self._proposal.add_done_callback(lambda _: self._wake.set())
 
     def _may_propose(self, now: float) -> bool:

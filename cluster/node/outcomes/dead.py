@@ -1,13 +1,16 @@
 """Lists the dead-letter queue page by page, and retries or discards its tasks in bulk.
 
-A retry is a new task with its own key and with `retry_of` in its envelope. The new key is bound to the dead key in the
-ledger before the task is stored, and the dead task is *settled* last: a record in the dead-letter topic says that it
-was retried or discarded. An interrupted command that is run again on any node therefore finds the same new key, so no
-task is retried twice. See `docs/decisions/0012-dead-tasks-are-settled.md`.
+The dead-letter queue is a Kafka topic. A dead task is *settled* by appending a record to that topic, which says that
+the task was retried or discarded. Each task is identified by its *key*, an integer ID. A record is also identified by
+its partition and offset, which the API calls its `place`.
 
-A key is the integer that identifies a task. The *envelope* is a task's decoded record, and a *place* is a position in
-the dead-letter topic. `KeyService` is this node's access to the ledger, the state that Raft replicates. Binding a key
-there is atomic: the first key wins.
+A retry is a new task with its own key. No task may be retried twice, even if the command is interrupted and run again
+on another node. A retry therefore takes three steps (`docs/decisions/0012-dead-tasks-are-settled.md`):
+
+1. Bind a new key to the dead key in the *ledger*, the state that Raft replicates (`KeyService`). The first binding
+   wins, so a repeated command gets the same new key.
+2. Store the new task in Kafka. Its *envelope* (the decoded record) names the dead key in `retry_of`.
+3. Settle the dead task.
 """
 
 from __future__ import annotations
@@ -40,16 +43,17 @@ SCAN_S = 3.0  # the longest that one call scans
 PAGE_TASKS_MAX = 500
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 CATCH_UP_S = 2.0
-COUNTED_KEYS_MAX = 1000  # up to this many are verified in the ledger; above it, a slight overcount does not matter
-RETRY_BOUND_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
+# When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
+COUNTED_KEYS_MAX = 1000
+RETRY_BINDING_TTL_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _ScanResult:
     found: list[FoundDead]
     cursor: str
-    looked: int  # the records before `cursor`
-    total: int  # all records of the topic
+    looked: int  # the number of records before `cursor`
+    total: int  # the number of records in the topic
 
 
 class DeadTasks:
@@ -82,7 +86,8 @@ class DeadTasks:
         """Retry or discard one page of dead tasks. Raises `Refused`, `Unavailable`.
 
         Tasks that are already settled are skipped, and reported as such if the filter names them. Tasks submitted since
-        the first page are skipped too, such as retries that have died again; the cursor carries that time.
+        the first page are skipped too, such as retries that have died again. For that, the cursor has the form
+        "PARTITION:OFFSET@MS", where MS is the time at which the first page was requested.
         """
         if verb not in tuple(Verb):
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
@@ -107,10 +112,10 @@ class DeadTasks:
     @property
     def counters(self) -> dict[str, int]:
         """`dead_open` is the number of dead tasks that were neither retried nor discarded."""
-        return {**self._counters, "dead_open": self._open_count()}
+        return {**self._counters, "dead_open": self._unsettled_count()}
 
-    def _open_count(self) -> int:
-        count, keys = self._results.dead_open(COUNTED_KEYS_MAX)
+    def _unsettled_count(self) -> int:
+        count, keys = self._results.unsettled_dead(COUNTED_KEYS_MAX)
         return sum(map(self._is_dead, keys)) if count <= COUNTED_KEYS_MAX else count
 
     def _is_dead(self, key: int) -> bool:
@@ -132,7 +137,7 @@ class DeadTasks:
             raise Unavailable(
                 "this node has not finished reading the dead-letter queue: try again, or use another node"
             )
-        self._await_marks(min(timeout_s, CATCH_UP_S))
+        self._catch_up_with_ledger(min(timeout_s, CATCH_UP_S))
         until = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = DeadSearch(
             chosen=dead_filter,
@@ -142,7 +147,7 @@ class DeadTasks:
             submitted_before_ms=submitted_before_ms,
         )
         # If the filter names keys or places, start at their known offsets instead of reading everything.
-        start_offsets = starts(self._results.dead_places(dead_filter.keys), positions) if search.is_by_name else None
+        start_offsets = starts(self._results.dead_positions(dead_filter.keys), positions) if search.is_by_name else None
         size_bytes, counted = 0, 0
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             next_cursor = ""
@@ -160,7 +165,7 @@ class DeadTasks:
                 total=topic.total,
             )
 
-    def _await_marks(self, timeout_s: float) -> None:
+    def _catch_up_with_ledger(self, timeout_s: float) -> None:
         """Catch up with the ledger, to see every task that any node reports as dead. Without a quorum, go on."""
         try:
             self._keys.barrier(timeout_s=timeout_s)
@@ -177,7 +182,7 @@ class DeadTasks:
                 views.append(SettledView(key=one.view.key, place=one.view.place, error=topic_and_record))
             else:
                 retries.append((one, *topic_and_record))
-        until_ms = int((time.time() + RETRY_BOUND_S) * 1000)
+        until_ms = int((time.time() + RETRY_BINDING_TTL_S) * 1000)
         new_keys = self._submits.draw(len(retries), max(0.1, deadline - time.monotonic()))
         stored = store_bound(
             self._keys,

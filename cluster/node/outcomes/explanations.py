@@ -1,10 +1,14 @@
-"""Gathers the facts about a task that `explanation.py` turns into sentences.
+"""Gathers the facts for `quorate explain`, which tells a user why a task has not run yet or ran twice.
 
-Each `_with_*` method returns the facts with more fields filled in. A task's *envelope* is its decoded record. That
-record is in memory if the task is in flight here, in a *delay tier* (a topic for delayed tasks) if it is not due, and
-otherwise in the *task log* (the task topic). A task's *place* is its position in this node's executor. A lane is a
-class of tasks with similar cost, such as `cpu-short`. `KeyService` is this node's access to the ledger, the state that
-Raft replicates.
+`explain` starts with the task's status, and each `_with_*` method returns the facts with more fields filled in.
+`engine/outcomes/explanation.py` then turns the facts into sentences. They come from these sources:
+
+- The task's *envelope*, which is its decoded Kafka record. It is in memory if this node holds the task (`flow`), in a
+  *delay tier* (a topic for delayed tasks) if the task is not due, and otherwise in the *task log* (the task topic).
+- The history of finished runs.
+- The state that Raft replicates (`KeyService`), such as the operators' pauses and limits.
+- The *executor*, which runs this node's tasks. It reports a task's `place`: whether it is running or queued there. It
+  also reports the load of each *lane*, a class of tasks with similar cost such as `cpu-short`.
 """
 
 from __future__ import annotations
@@ -34,10 +38,10 @@ from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Lane
 
-LONGEST_MAX = 100  # running tasks that are searched for the longest one of a lane
-RUNS_MAX = 50  # per task, which may be retried for months
+LONGEST_RUNNING_MAX = 100  # running tasks that are searched for the longest one of a lane
+RUNS_MAX = 50  # runs listed per task, because a task may be retried for months
 CLOCK_SKEW_MS = 60_000  # tolerated between nodes
-OFFSET_MAX_S = 86_399  # the largest UTC offset
+UTC_OFFSET_MAX_S = 86_399
 NOT_RUNNING = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING, TaskState.IN_DOUBT)
 
 
@@ -70,8 +74,10 @@ class Explanations:
         """Explain the state of a task. Raises `Refused`, `Unavailable`."""
         if not 0 < key < 2**63:
             raise Refused(f"{key} is not a valid task key")
-        if abs(utc_offset_s) > OFFSET_MAX_S:
-            raise Refused(f"utc_offset_s must be between -{OFFSET_MAX_S} and {OFFSET_MAX_S}, not {utc_offset_s}")
+        if abs(utc_offset_s) > UTC_OFFSET_MAX_S:
+            raise Refused(
+                f"utc_offset_s must be between -{UTC_OFFSET_MAX_S} and {UTC_OFFSET_MAX_S}, not {utc_offset_s}"
+            )
         deadline = time.monotonic() + timeout_s
         [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
         facts = TaskFacts(status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._keys.leader() is not None)
@@ -153,7 +159,10 @@ class Explanations:
         )
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
-        """If the task waits for earlier tasks with its order key, add their number and the first one's status."""
+        """If the task waits for earlier tasks, add their number and the first one's status.
+
+        Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
+        """
         # The table lists a key as negative until its submit is confirmed.
         unfinished = [abs(key) for key in self._orders.listed(order).unfinished(self._keys.executed)]
         if facts.status.key not in unfinished[1:]:
@@ -167,14 +176,14 @@ class Explanations:
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
         if (local := facts.place or facts.handler_here) is not None and local.lane is not None:
-            lane = local.lane  # the cluster's label lags, because it is learned from finished runs
+            lane = local.lane  # more current than `lane_for`, which learns only from finished runs
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,
             paused=_changes_for(limits.paused.values(), subjects),
             purged=_changes_for(limits.purged.values(), subjects),
             is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
-            longest=next((one for one in self._executor.longest(LONGEST_MAX) if one.lane is lane), None),
+            longest=next((one for one in self._executor.longest(LONGEST_RUNNING_MAX) if one.lane is lane), None),
             lane_here=self._executor.statistics().lanes.get(lane),
             since_ms=0 if doubt is None else doubt.at_ms,
             total=totals_of(limits).get(TOTAL + handler, 0),

@@ -1,13 +1,18 @@
-"""Reads the results and dead-letter topics on every node, and answers queries from an index of them.
+"""Reads the results topic and the dead-letter topic on every node, and answers queries from an index of them.
 
-Results are stored in Kafka, so they outlive every node. `result_index.py` describes what a node keeps in memory. For
-dead tasks, the reader tracks which exist, which are settled, and where the newest are stored. A record with `FLOOR_KEY`
-in the results topic is not a result. It publishes the *floor*, the key below which results may have expired. Kafka
-keeps results for their TTL plus some *slack*.
+Results are stored in Kafka, so they outlive every node. A background thread reads both topics from the beginning, and
+indexes each record under its task's *key*, an integer ID that the cluster issues in ascending order. For a result, the
+index keeps the value or the offsets at which to read it again. For a dead task, it keeps the error, and whether the
+task is *settled*, which means that an operator has retried or discarded it.
 
-A key is the integer that identifies a task. Keys are issued in ascending order by the ledger, the state that Raft
-replicates. A dead task is *settled* once an operator has retried or discarded it. A *span* is a range of offsets in one
-partition.
+A task that returns None stores no result, so a missing result normally means None. But a node that starts late also
+misses the results that Kafka has already deleted, and must report those as gone. For that it needs the *floor*, a key
+above all keys whose results have expired. Running nodes therefore publish their floor in the results topic
+periodically. A starting node adopts the published floor if it is recent. Otherwise it assumes that the result of any
+task so far may have been deleted.
+
+Kafka keeps a result for some extra time after its TTL, called the *slack*. This lets a node publish a floor that covers
+the result before Kafka deletes it.
 """
 
 from __future__ import annotations
@@ -23,7 +28,7 @@ from quorate.cluster.engine.outcomes.result_index import BoundedCache, Found, Re
 from quorate.cluster.engine.outcomes.settled_dead import SettledDead
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
-from quorate.cluster.kafka.topics.topic_admin import keep_for
+from quorate.cluster.kafka.topics.topic_admin import set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer, record_position, whole_topics_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
@@ -31,38 +36,41 @@ from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.envelope import decode_key, encode_key
 from quorate.cluster.watched_thread import WatchedThread
 
-ERRORS_MAX = 100_000
-ERRORS_BYTES_MAX = 32 * 1024 * 1024
-FLOOR_KEY = b"floor"
+DEAD_TASKS_MAX = 100_000  # this and the next limit bound the cache of dead tasks
+REASONS_BYTES_MAX = 32 * 1024 * 1024
+FLOOR_KEY = b"floor"  # the Kafka key of the records that publish a floor
+TASK_KEY_BYTES = 8
 START_TIMEOUT_S = 5.0
 POLL_S = 0.2
 UPKEEP_EVERY_S = 1.0
-LEDGER_TIMEOUT_S = 1.0
-FLOORS_PER_SLACK = 4  # the floor is published this many times per retention slack
-FLOOR_TRUST_DIVISOR = 2  # a floor younger than slack / 2 is trusted: Kafka still has what expired since
+QUORUM_TIMEOUT_S = 1.0
+FLOORS_PER_SLACK = 4  # the floor is published this many times per slack period
+# A published floor is recent for this fraction of the slack. Any result that has expired since then is still in Kafka.
+RECENT_FLOOR_SLACK_FRACTION = 0.5
 
 RecordPosition = tuple[int, int]  # partition and offset
 Answer = TypeVar("Answer")
 _log = logging.getLogger(__name__)
 
 
-class _Floor(NamedTuple):
-    """A floor, and when a node published it."""
+class _PublishedFloor(NamedTuple):
+    """A floor that was read from the results topic, and when a node published it."""
 
     at_ms: int = 0
-    floor: int = 0
+    key: int = 0
 
 
 class _DeadTask(NamedTuple):
     reason: str
-    place: RecordPosition
-    classes: tuple[str, ...]  # of its exception
+    position: RecordPosition
+    exception_classes: tuple[str, ...]
 
 
 class ResultReader:
     """The `results` thread and its index. Thread-safe. `producer` must use `acks=all`.
 
-    `handed_out(timeout_s)` returns the lowest key that was never reserved, or None without a quorum.
+    `first_unissued_key(timeout_s)` asks the Raft group for the lowest key that it has never issued, and returns None
+    without a quorum. `failed` is called with the exception if the thread dies.
     """
 
     def __init__(
@@ -73,32 +81,32 @@ class ResultReader:
         producer: TaskProducer,
         *,
         ttl_s: float,
-        handed_out: Callable[[float], int | None],
+        first_unissued_key: Callable[[float], int | None],
         failed: Callable[[BaseException], None],
     ) -> None:
         self._kafka, self._results_topic, self._dead_topic = kafka, results_topic, dead_topic
         self._producer, self._ttl_s, self._slack_ms = producer, ttl_s, int(slack_s(ttl_s) * 1000)
-        self._high_water = handed_out
-        self._ends = TopicEnds(kafka, [results_topic, dead_topic])
+        self._first_unissued_key = first_unissued_key
+        self._topic_offsets = TopicEnds(kafka, [results_topic, dead_topic])
         self._lock = threading.Lock()
-        self._progress = threading.Condition(self._lock)
+        self._index_changed = threading.Condition(self._lock)
         self._fetch_lock = threading.Lock()
         self._next_offsets: dict[tuple[str, int], int] = {}  # (topic, partition) -> the next offset to index
         self._index = ResultIndex(ttl_s)
-        self._errors: BoundedCache[_DeadTask] = BoundedCache(
-            lambda item: len(item.reason), items_max=ERRORS_MAX, bytes_max=ERRORS_BYTES_MAX
+        self._dead_tasks: BoundedCache[_DeadTask] = BoundedCache(
+            lambda item: len(item.reason), items_max=DEAD_TASKS_MAX, bytes_max=REASONS_BYTES_MAX
         )
         self._settled = SettledDead()
-        self._has_floor = False  # the index accounts for results that were deleted before this node read them
-        self._trusts_floors = True
-        self._floor = _Floor()  # the newest published floor
-        self._published_ms = 0
+        self._is_floor_known = False  # True once this node has adopted a floor, or found that it needs none
+        self._is_retention_set = True
+        self._newest_published = _PublishedFloor()  # by any node
+        self._last_publish_ms = 0  # by this node
         self._upkeep_at = 0.0
         self._thread = WatchedThread("results", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
 
     def find(self, key: int) -> Found:
-        """Look up a result in memory. The answer has the value, the spans to `fetch`, or the fact that it is gone."""
+        """Look up a result in memory. The answer has its value, or offset ranges (spans) to `fetch`, or `is_gone`."""
         with self._lock:
             return self._index.find(key, _now_ms())
 
@@ -125,8 +133,8 @@ class ResultReader:
                 unread = {key for key, key_spans in wanted.items() if span in key_spans}
                 wanted = {key: key_spans for key, key_spans in wanted.items() if key not in unread}
                 continue
-            place = f"{span.partition}:{span.first}"
-            for record in topic.records(place, {span.partition: span.first}):
+            cursor = f"{span.partition}:{span.first}"
+            for record in topic.records(cursor, {span.partition: span.first}):
                 if record.offset >= span.stop:
                     break
                 key = int.from_bytes(record.key, "big") if record.key != FLOOR_KEY else 0
@@ -139,25 +147,31 @@ class ResultReader:
     def error(self, key: int) -> tuple[str, tuple[str, ...]] | None:
         """Return why a task died and the classes of its exception, or None if that is not in memory."""
         with self._lock:
-            found = self._errors.get(key)
-        return None if found is None else (found.reason, found.classes)
+            found = self._dead_tasks.get(key)
+        return None if found is None else (found.reason, found.exception_classes)
 
-    def dead_places(self, keys: Sequence[int]) -> dict[int, RecordPosition | None]:
-        """Return the position of each of `keys` that is in the dead-letter topic, or None where it was evicted."""
+    def dead_positions(self, keys: Sequence[int]) -> dict[int, RecordPosition | None]:
+        """Return the position of each of `keys` that is in the dead-letter topic.
+
+        The position is None if the task has been evicted from this node's cache of dead tasks.
+        """
         with self._lock:
-            found = {key: self._errors.get(key) for key in keys if self._settled.knows(key)}
-        return {key: None if one is None else one.place for key, one in found.items()}
+            found = {key: self._dead_tasks.get(key) for key in keys if self._settled.knows(key)}
+        return {key: None if one is None else one.position for key, one in found.items()}
 
-    def is_settled(self, key: int, place: str) -> bool:
-        """Return whether a dead record was retried or discarded. `key` is 0 for a record that is not a task."""
+    def is_settled(self, key: int, position_text: str) -> bool:
+        """Return whether a dead record was retried or discarded.
+
+        A record that is not a valid task has the key 0, and is identified by `position_text`, as "PARTITION:OFFSET".
+        """
         with self._lock:
-            return self._settled.has(key, place)
+            return self._settled.has(key, position_text)
 
-    def dead_open(self, keys_max: int) -> tuple[int, list[int]]:
+    def unsettled_dead(self, keys_max: int) -> tuple[int, list[int]]:
         """Return the number of unsettled dead records, and their keys if there are at most `keys_max`."""
         with self._lock:
-            count = self._settled.open_count()
-            return count, self._settled.open_keys() if count <= keys_max else []
+            count = self._settled.unsettled_count()
+            return count, self._settled.unsettled_keys() if count <= keys_max else []
 
     def has_read_all(self, timeout_s: float) -> bool:
         """Wait until every record that Kafka acknowledged before this call is indexed. Return False on a timeout."""
@@ -169,28 +183,31 @@ class ResultReader:
 
     def _has_read(self, topics: Set[str], timeout_s: float) -> bool:
         try:
-            ends = {place: end for place, end in self._ends.read(timeout_s).items() if end > 0 and place[0] in topics}
+            all_ends = self._topic_offsets.read(timeout_s)
         except Unavailable:
             return False
+        ends = {(topic, partition): end for (topic, partition), end in all_ends.items() if end > 0 and topic in topics}
         needs_floor = self._results_topic in topics
-        with self._progress:
-            return self._progress.wait_for(
-                lambda: (
-                    (self._has_floor or not needs_floor)
-                    and all(self._next_offsets.get(place, 0) >= end for place, end in ends.items())
-                ),
-                timeout_s,
+        with self._index_changed:
+            return self._index_changed.wait_for(
+                lambda: (self._is_floor_known or not needs_floor) and self._has_indexed_up_to(ends), timeout_s
             )
+
+    def _has_indexed_up_to(self, ends: Mapping[tuple[str, int], int]) -> bool:
+        return all(self._next_offsets.get(topic_partition, 0) >= end for topic_partition, end in ends.items())
 
     def _run(self) -> None:
         """Set the retention of results, and then index both topics from their beginning until the node stops."""
-        if self._retry_until_available(self._ends.read) is None:  # retention is set only once, so wait for Kafka first
+        # Retention is set only once, so wait for Kafka first.
+        if self._retry_until_available(self._topic_offsets.read) is None:
             return
-        reason = keep_for(self._kafka, self._results_topic, self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000)
+        retention_s, segment_s = self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000
+        reason = set_retention(self._kafka, self._results_topic, retention_s, segment_s)
         if reason is not None:
-            self._trusts_floors = False  # Kafka may delete results before their time
+            self._is_retention_set = False  # Kafka may delete results before a published floor covers them
             _log.warning("results_kept_as_the_topic_says why=%s", reason)
-        begins, ends = self._retry_until_available(self._ends.begins), self._retry_until_available(self._ends.read)
+        begins = self._retry_until_available(self._topic_offsets.begins)
+        ends = self._retry_until_available(self._topic_offsets.read)
         both = [self._results_topic, self._dead_topic]
         consumer = self._retry_until_available(
             lambda timeout_s: whole_topics_consumer(self._kafka, both, timeout_s=timeout_s)
@@ -200,12 +217,12 @@ class ResultReader:
         with self._lock:
             self._next_offsets = dict(begins)
             # If every partition still starts at offset 0, nothing was deleted and no floor is needed.
-            self._has_floor = not any(self._only_results(begins).values())
+            self._is_floor_known = not any(self._of_results_topic(begins).values())
         try:
             while not self._thread.stopping.is_set():
                 first = consumer.poll(POLL_S)
                 messages = [] if first is None else [first, *consumer.consume(500, 0)]
-                with self._progress:
+                with self._index_changed:
                     for message in messages:
                         if message.error() is None:
                             topic, partition, offset = record_position(message)
@@ -217,11 +234,11 @@ class ResultReader:
                             else:
                                 self._index_result((partition, offset), at_ms, raw_key, value or b"")
                             self._next_offsets[topic, partition] = offset + 1
-                    self._progress.notify_all()
+                    self._index_changed.notify_all()
                 self._upkeep(ends)
         finally:
             consumer.close()
-            self._ends.close()
+            self._topic_offsets.close()
 
     def _retry_until_available(self, request: Callable[[float], Answer]) -> Answer | None:
         """Retry `request` until Kafka answers, as a new topic may have no leader yet. Return None if the node stops."""
@@ -233,59 +250,61 @@ class ResultReader:
                 self._thread.stopping.wait(POLL_S)
         return None
 
-    def _index_result(self, place: RecordPosition, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
+    def _index_result(self, position: RecordPosition, at_ms: int, raw_key: bytes | None, value: bytes) -> None:
         try:
             key = decode_key(raw_key)
         except RecordError:
             return
-        self._index.read(*place, at_ms, key, value, _now_ms())
+        self._index.add(*position, at_ms, key, value, _now_ms())
 
-    def _index_dead(self, place: RecordPosition, raw_key: bytes, value: bytes) -> None:
-        one = decode_dead(value)
-        self._settled.read(raw_key, one)
-        if isinstance(one, DeadRecord) and len(raw_key) == 8:  # the reason is kept even after it is settled
-            self._errors.put(int.from_bytes(raw_key, "big"), _DeadTask(one.reason, place, one.classes))
+    def _index_dead(self, position: RecordPosition, raw_key: bytes, value: bytes) -> None:
+        """Index a record of the dead-letter topic, which is either a dead task or the settlement of one."""
+        record = decode_dead(value)
+        self._settled.add(raw_key, record)
+        if isinstance(record, DeadRecord) and len(raw_key) == TASK_KEY_BYTES:  # stays cached even after it is settled
+            self._dead_tasks.put(int.from_bytes(raw_key, "big"), _DeadTask(record.reason, position, record.classes))
 
     def _index_floor(self, at_ms: int, value: bytes | None) -> None:
         with contextlib.suppress(RecordError):
-            self._floor = max(self._floor, _Floor(at_ms, decode_key(value)))
+            self._newest_published = max(self._newest_published, _PublishedFloor(at_ms, decode_key(value)))
 
     def _upkeep(self, ends: Mapping[tuple[str, int], int]) -> None:
-        """Periodically expire results, and find or publish the floor. `ends` are the end offsets at startup."""
+        """Periodically expire results, and adopt or publish a floor. `ends` are the end offsets at startup."""
         if time.monotonic() < self._upkeep_at:
             return
         self._upkeep_at = time.monotonic() + UPKEEP_EVERY_S
-        self._ends.close_if_idle()
+        self._topic_offsets.close_if_idle()
         now_ms = _now_ms()
         with self._lock:
             self._index.expire(now_ms)
-        # The floor can only be found or published once the results that existed at startup are indexed.
-        if not all(self._next_offsets.get(place, 0) >= end for place, end in self._only_results(ends).items()):
+        # A floor can only be adopted or published once the results that existed at startup are indexed.
+        if not self._has_indexed_up_to(self._of_results_topic(ends)):
             return
-        if not self._has_floor:
-            self._find_floor(now_ms)
+        if not self._is_floor_known:
+            self._adopt_floor(now_ms)
         elif (
             self._index.floor
-            and max(self._published_ms, self._floor.at_ms) < now_ms - self._slack_ms // FLOORS_PER_SLACK
+            and max(self._last_publish_ms, self._newest_published.at_ms) < now_ms - self._slack_ms // FLOORS_PER_SLACK
         ):
-            self._published_ms = now_ms
+            self._last_publish_ms = now_ms
             record = (FLOOR_KEY, encode_key(self._index.floor))
             self._producer.send(self._results_topic, [record], _log_floor_errors)
 
-    def _find_floor(self, now_ms: int) -> None:
-        """Find the key below which Kafka may have deleted results before this node could read them."""
-        published = self._floor
-        is_trusted = self._trusts_floors and published.at_ms > now_ms - self._slack_ms // FLOOR_TRUST_DIVISOR
-        floor = published.floor if is_trusted else self._high_water(LEDGER_TIMEOUT_S)
+    def _adopt_floor(self, now_ms: int) -> None:
+        """Give the index a floor: the published one if it is recent, or else the first key that was never issued."""
+        published = self._newest_published
+        is_recent = published.at_ms > now_ms - int(self._slack_ms * RECENT_FLOOR_SLACK_FRACTION)
+        is_trusted = is_recent and self._is_retention_set
+        floor = published.key if is_trusted else self._first_unissued_key(QUORUM_TIMEOUT_S)
         if floor is None:
             return  # no quorum; the next call tries again
-        with self._progress:
-            self._index.miss_below(floor)
-            self._has_floor = True
-            self._progress.notify_all()
+        with self._index_changed:
+            self._index.assume_gone_below(floor)
+            self._is_floor_known = True
+            self._index_changed.notify_all()
 
-    def _only_results(self, places: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], int]:
-        return {place: offset for place, offset in places.items() if place[0] == self._results_topic}
+    def _of_results_topic(self, offsets: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], int]:
+        return {(topic, number): offset for (topic, number), offset in offsets.items() if topic == self._results_topic}
 
 
 def _log_floor_errors(answers: Sequence[tuple[int, str | None]]) -> None:

@@ -1,19 +1,24 @@
-"""Stores tasks that have a unique value or an order key: in the ledger, then in Kafka, and then confirmed.
+"""Stores tasks that must be recorded both in Kafka and in the ledger, the state that Raft replicates (`KeyService`).
 
-The ledger binds a value to the first key that asks for it. A submit that finds the value bound but unconfirmed stores
-the record again under the winning key, because the first submitter may have died and two records with one key are one
-task. A crash or leader change at any point therefore neither loses an acknowledged task nor creates a second one.
-Schedule firings use the same steps, but get their keys from the schedules table (`engine/schedules/`).
+These are the tasks with a *unique value* (an idempotency key), and those with an *order key*. Tasks that share an order
+key run one at a time, and the ledger's list of them is called an *order*. A plain *key* is a task's integer ID.
 
-A task with an order key is appended to its order before it is stored (`engine/tables/task_order.py`). So if only some
-records of a call reach Kafka, a repeated submit of the others finds their positions kept.
+No transaction covers both Kafka and the ledger, so `store_bound` takes three steps:
 
-These records always use `acks=all`, whatever `--acks` is. If a failover lost the record of a confirmed value, its key
-would never be executed, so the value would stay taken and its successors would wait forever.
+1. In the ledger, *bind* the unique value to the task's key, and append the key to its order. The first key that is
+   bound to a value wins.
+2. Write the record to Kafka.
+3. *Confirm* the entries in the ledger.
 
-A *unique value* is an idempotency key. Tasks that share an *order key* run one at a time, and their list is an *order*.
-A plain *key* is the integer that identifies a task. `KeyService` is this node's access to the ledger, the state that
-Raft replicates.
+A submit that finds its value bound but unconfirmed writes the record again under the winning key, because the first
+submitter may have died. That is safe, since two records with one key are one task. A crash at any point therefore
+neither loses an acknowledged task nor creates a second one. Likewise, a task whose write failed keeps its position in
+its order when it is submitted again.
+
+These records always use `acks=all`. If a broker failover lost a confirmed record, its task would never run, so its
+value would stay taken and the later tasks of its order would wait forever.
+
+Schedules record their tasks in the ledger themselves, and use `store_confirmed` for steps 2 and 3.
 """
 
 from __future__ import annotations
@@ -29,7 +34,7 @@ from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
-DEAD_VALUE = "dead:"  # prefix of the value that binds a dead key to its retry
+DEAD_VALUE = "dead:"  # prefix of the value under which a dead-lettered task is retried, so that this happens once
 UNIQUE_VALUE = "unique:"  # prefix of submitted values, so that they cannot collide with internal ones
 ORDER_IS_FULL = (
     f"the order key has {TASKS_PER_ORDER_MAX:,} unfinished tasks, or the cluster has {TASKS_MAX:,} tasks with "
@@ -40,7 +45,8 @@ ORDER_IS_FULL = (
 class ToStore(NamedTuple):
     """A record to store in `topic` under the key that is bound to `value`, which is `key` if the value is free.
 
-    `value` is empty for a task without a unique value, and `order` is 0 for one without an order key.
+    `value` is the unique value, or empty for none, and `until_ms` is when its binding expires. `order` is the hash of
+    the order key, or 0 for none.
     """
 
     value: str
@@ -78,7 +84,7 @@ def store_bound(
     """
     deadline = time.monotonic() + timeout_s
     answers, unstored = _bind(keys, tasks, deadline)
-    failed = _propose(keys, append, _pairs(unstored), deadline)
+    failed = _change_orders(keys, append, _order_pairs(unstored), deadline)
     unstored = {key: one for key, one in unstored.items() if key not in failed}
     records = [(one.topic, encode_key(key), one.record) for key, one in unstored.items()]
     reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
@@ -87,7 +93,7 @@ def store_bound(
             failed[key] = Stored(key, error=f"Kafka did not acknowledge task {key} ({reason}): submit it again")
             del unstored[key]
     # The order is confirmed first, because a submit that finds its value confirmed does nothing more.
-    failed |= _propose(keys, confirm, _pairs(unstored), deadline)
+    failed |= _change_orders(keys, confirm, _order_pairs(unstored), deadline)
     bound = [(one.value, key) for key, one in unstored.items() if one.value and key not in failed]
     _await_all([keys.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in bound], deadline)
     return [one if one.error is not None else failed.get(one.key, one) for one in answers]
@@ -122,12 +128,12 @@ def _bind(keys: KeyService, tasks: Sequence[ToStore], deadline: float) -> tuple[
     return answers, unstored
 
 
-def _pairs(records: Mapping[int, ToStore]) -> list[Pair]:
+def _order_pairs(records: Mapping[int, ToStore]) -> list[Pair]:
     """Return the order and the key of each record that has an order key."""
     return [(one.order, key) for key, one in records.items() if one.order]
 
 
-def _propose(
+def _change_orders(
     keys: KeyService, command: Callable[[Sequence[Pair]], list[Any]], pairs: Sequence[Pair], deadline: float
 ) -> dict[int, Stored]:
     """Apply a command to the order table, and return the failures by key. Nothing is sent after the first error."""

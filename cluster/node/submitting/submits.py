@@ -1,17 +1,20 @@
-"""Accepts new tasks: each is either refused with a reason, or gets a key and is stored in Kafka.
+"""Accepts new tasks: each is either refused with a reason, or gets a key (its integer ID) and is stored in Kafka.
 
-Most calls have one handler, kind and priority, so validation, admission and the record header are computed once per
-combination. Tasks with a `unique` value or an order key go through `confirmed_store.py`. Delayed tasks are stored in the
-delay tiers. Until an upgraded cluster has switched to the task topic, tasks are written to the lane topics without a
-header.
+`submit` takes these steps. A method that checks a task refuses it by returning a `Submitted` with an error.
 
-A key is the integer that identifies a task. `KeyService` is this node's access to the ledger, the state that Raft
-replicates. It issues the keys, and its *high-water mark* is the lowest key never issued. *Admission* refuses tasks
-while the backlog is too large. A `unique` value is an idempotency key, and tasks that share an *order key* run one at a
-time. A delay tier is a Kafka topic in which every record waits equally long. A lane is a class of tasks with similar
-cost, such as `cpu-short`. A record is a *header*, which names the task's queue, and an *envelope* with the task itself.
+1. Validate each task, and refuse it if the backlog is too large (*admission*). Most calls have only one combination of
+   handler, kind and options, so this is done once per combination. The result is a `_Route`.
+2. Give each task a key, unless the client has reserved one. Keys come from the *ledger*, the state that Raft replicates
+   (`KeyService`). Its *high-water mark* is the lowest key that was never issued.
+3. Encode the record: a *header* that names the task's queue, followed by an *envelope* with the task itself.
+4. Write the record to the task topic or, if the task is delayed, to one of the topics for delayed tasks (*delay
+   tiers*).
 
-Methods that check a task return a `Submitted` with an error to refuse it.
+Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
+and `order_key`, which makes the tasks that share it run one at a time.
+
+A *lane* is a class of tasks with similar cost, such as `cpu-short`. Versions 0.1 and 0.2 have separate topics for each
+lane, so during an upgrade from them, records are written to those topics and have no header.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ from quorate.executor.encoding.payload import CallShape, call_shape
 
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0
-FULL_ORDER_S = 1.0  # after which to submit again if an order key has too many tasks
+FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
 _handler_and_module = attrgetter("handler", "module")
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
 
@@ -89,7 +92,7 @@ class Submits:
     Args:
         producer: The producer for large calls, which batches records.
         prompt_producer: The producer for small calls, which sends without lingering.
-        safe_producer: A producer that waits for all replicas.
+        durable_producer: A producer that waits for all replicas.
         guarantee: The cluster's default guarantee.
         lane_for: Returns the current lane of a handler and kind.
         directory: Returns the handlers of the other nodes.
@@ -105,7 +108,7 @@ class Submits:
         keys: KeyService,
         producer: TaskProducer,
         prompt_producer: TaskProducer,
-        safe_producer: TaskProducer,
+        durable_producer: TaskProducer,
         *,
         handlers: Mapping[str, Handler],
         guarantee: Guarantee,
@@ -118,8 +121,8 @@ class Submits:
         absent: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self._prefix, self._keys = prefix, keys
-        self._producer, self._prompt_producer, self._safe_producer = producer, prompt_producer, safe_producer
-        self._blocks, self._may_issue_keys, self._absent = KeyBlocks(keys), may_issue_keys, absent
+        self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
+        self._blocks, self._may_issue_keys, self._absent_handlers = KeyBlocks(keys), may_issue_keys, absent
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._lock = threading.Lock()
@@ -149,16 +152,16 @@ class Submits:
         deadline = time.monotonic() + timeout_s
         tasks = self._renamed(tasks)
         routes = self._routes(tasks)
-        is_behind = self._is_behind(tasks, timeout_s)
+        is_behind = self._is_replica_behind(tasks, timeout_s)
         # One entry per task: its refusal, or None until it has a result.
         answers = [self._refusal(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
         new_keys = iter(self._draw(keys_needed, max(0.0, deadline - time.monotonic())))
         now = time.time() * 1000
-        # Plain tasks go to `records`, with their positions in `indexes`. The others go to `via_ledger`, by position.
+        # Plain tasks go to `records`, with their positions in `indexes`. The others go to `ledger_tasks`, by position.
         records: list[tuple[str, bytes, bytes]] = []
         indexes: list[int] = []
-        via_ledger: dict[int, ToStore] = {}
+        ledger_tasks: dict[int, ToStore] = {}
         failed_orders: set[str] = set()  # after a refusal, later tasks with the same order key are refused too
         for index, (task, route) in enumerate(zip(tasks, routes, strict=True)):
             if answers[index] is not None:
@@ -178,7 +181,7 @@ class Submits:
             if task.unique or task.order_key:
                 unique = UNIQUE_VALUE + task.unique if task.unique else ""
                 until_ms = unique_until_ms(task, due_ms) if task.unique else 0
-                via_ledger[index] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
+                ledger_tasks[index] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
                 continue
             records.append((topic, encode_key(key), value))
             indexes.append(index)
@@ -190,8 +193,8 @@ class Submits:
                 key = (answers[index] or tasks[index]).key
                 message = f"Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
                 answers[index] = Submitted(key=key, error=message, code="unavailable")
-        if via_ledger:
-            self._store_via_ledger(via_ledger, answers, max(0.1, deadline - time.monotonic()))
+        if ledger_tasks:
+            self._store_via_ledger(ledger_tasks, answers, max(0.1, deadline - time.monotonic()))
         answered = [answer for answer in answers if answer is not None]
         self._count(tasks, answered)
         return self._with_warnings(tasks, answered)
@@ -253,7 +256,7 @@ class Submits:
         """Return the topic and record of a task that the caller stores itself, or the refusal."""
         [task] = self._renamed([task])
         [route] = self._routes([task])
-        refusal = self._refusal(task, route, self._is_behind([task], BARRIER_S))
+        refusal = self._refusal(task, route, self._is_replica_behind([task], BARRIER_S))
         if refusal is not None:
             return refusal
         assert isinstance(route, _Route), "else it was refused"
@@ -271,8 +274,8 @@ class Submits:
         """Return the topic, record and due time (`now` unless delayed) in Unix milliseconds. Raises `RecordError`."""
         due_ms, expires_ms = times_of(task, now)
         header = route.header
-        # A header names the tenant, so the envelope needs it only in a delayed record, which has none. In the lane
-        # topics, the envelope has it if the handler has a per-tenant limit.
+        # The tenant is normally in the header. A delayed record has no header, so its tenant goes in the envelope.
+        # During an upgrade no record has a header, and the tenant is stored only if the handler has a per-tenant limit.
         with_tenant = due_ms is not None if header else task.handler in self._rules().tenants
         value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=with_tenant)
         if due_ms is None:
@@ -289,11 +292,11 @@ class Submits:
         self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
     ) -> None:
         """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
-        stored = store_bound(self._keys, self._safe_producer, list(records.values()), timeout_s=timeout_s)
+        stored = store_bound(self._keys, self._durable_producer, list(records.values()), timeout_s=timeout_s)
         for (index, request), one in zip(records.items(), stored, strict=True):
             if one.is_full:
                 answers[index] = Submitted(
-                    key=request.key, error=one.error, code="resource-exhausted", retry_after_s=FULL_ORDER_S
+                    key=request.key, error=one.error, code="resource-exhausted", retry_after_s=FULL_ORDER_RETRY_S
                 )
             elif one.error is not None:  # report the caller's own key, with which it may retry on any node
                 answers[index] = Submitted(key=request.key, error=one.error, code="unavailable")
@@ -336,7 +339,10 @@ class Submits:
         unsure: tuple[str, ...],
         count: int,
     ) -> _Route | Submitted:
-        """Validate and admit `count` tasks of one combination. `unsure` are argument names that resemble options."""
+        """Validate and admit `count` tasks of one combination.
+
+        `call` is the shape of their arguments, and `unsure` lists keyword arguments that may be misspelled options.
+        """
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:
             return refused
@@ -378,7 +384,9 @@ class Submits:
         if handler in self._handlers and priority in PRIORITIES:
             return None
         others = self._directory()
-        return refuse_names(handler, priority, {*self._handlers, *self._absent(), *others.handlers, *others.absent})
+        return refuse_names(
+            handler, priority, {*self._handlers, *self._absent_handlers(), *others.handlers, *others.absent}
+        )
 
     def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
         """Refuse arguments that do not fit the handler's parameters."""
@@ -397,8 +405,11 @@ class Submits:
         refused = refuse_options(task, time.time() * 1000)
         return refused or refuse_key(task.key, self._keys.high_water(), is_behind=is_behind)
 
-    def _is_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
-        """Return whether a task has a key above the local high-water mark and the replica cannot catch up now."""
+    def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
+        """Return whether this node's replica of the ledger may be too old to validate the keys that the client chose.
+
+        If a key looks as if it was never issued, the replica first tries to catch up with the leader (a barrier).
+        """
         if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._keys.high_water():
             return False
         try:

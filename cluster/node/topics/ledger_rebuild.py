@@ -1,12 +1,15 @@
 """Rebuilds a new or restored ledger from what Kafka still has, before the cluster reads its first task.
 
-Results show which tasks are done, the dead-letter topic which are dead, and the history adds tasks that returned
-nothing, were cancelled or expired. The first mark of a key is final, so the order of the sources is their priority: a
-task can have a dead record and still have succeeded later. Each step can be repeated, and by several nodes at once.
+The *ledger* (`KeyService`) is the state that Raft replicates. It issues the integer *keys* that identify tasks, and
+*marks* each finished task with its outcome. If it is lost while the Kafka topics survive, the cluster would issue old
+keys again and rerun finished tasks.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. It issues the integer *keys* that
-identify tasks, and a *mark* there records a task's outcome. Its order table lists the tasks that must run one after
-another.
+The rebuild therefore reserves every key that appears in Kafka, and marks the tasks whose outcome Kafka shows. The
+results topic shows which tasks are done, and the dead-letter topic which are dead. The history topic adds those that
+returned nothing, were cancelled or expired. Only the first mark of a key counts, so successes are marked first: a task
+can have a dead record and still have succeeded later.
+
+Each step can be repeated, and several nodes may run it concurrently.
 """
 
 from __future__ import annotations
@@ -36,9 +39,9 @@ from quorate.cluster.values.log.topics import dead_topic, history_topic, keyed_t
 from quorate.consensus import KeyService, Outcome
 
 KAFKA_TIMEOUT_S = 8.0
-RESERVE_KEYS = 1 << 20
-MARK_KEYS = 4096
-RANGES_MAX = 2000  # of queued keys, in an owner record
+KEYS_PER_RESERVE = 1 << 20
+KEYS_PER_MARK = 4096
+RANGES_MAX = 2000  # bounds the ranges of queued keys in a `LedgerLoss`, which is stored in one Kafka record
 KEY_BYTES = 8
 
 _log = logging.getLogger(__name__)
@@ -60,15 +63,15 @@ class LedgerRebuild:
         return max(in_history, newest_key(self._kafka, topics, timeout_s=KAFKA_TIMEOUT_S))
 
     def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
-        """Skip all old keys, and mark those whose outcome Kafka knows.
+        """Reserve all old keys, mark those whose outcome Kafka knows, and return a description of what was lost.
 
         History from before `unique_since_ms` is ignored, because its keys may have been reused since.
         """
         # Reserve every key that Kafka has seen, so that none is issued again.
-        below = self.newest_key() + 1
-        while (unreserved := below - self._keys.high_water()) > 0:
-            self._keys.reserve(min(RESERVE_KEYS, unreserved))
-        # The table lists unconfirmed submits as negative keys.
+        first_new_key = self.newest_key() + 1
+        while (unreserved := first_new_key - self._keys.high_water()) > 0:
+            self._keys.reserve(min(KEYS_PER_RESERVE, unreserved))
+        # The order table has lists of tasks that must run one after another. It negates the keys of unconfirmed submits.
         ordered = [(order, key) for order, listed in self._orders.items() for key in listed if key > 0]
         queued = self._queued()
         # A restored ledger lists tasks that have finished since, which would hold back their successors forever.
@@ -76,28 +79,29 @@ class LedgerRebuild:
         while pairs := list(islice(finished, PAIRS_MAX)):
             self._keys.command(remove(pairs))
         ended = {outcome: BitMap64() for outcome in Outcome}  # DONE comes first, and CANCELLED after DEAD
-        ended[Outcome.DONE].update(_keys_of(record.key for record in self._records(results_topic(self._prefix))))
+        ended[Outcome.DONE].update(_decode_keys(record.key for record in self._records(results_topic(self._prefix))))
         for record in self._records(dead_topic(self._prefix)):
             if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := is_task(record.key, dead)):
                 ended[Outcome.ABANDONED if dead.reason.startswith(ABANDONED) else Outcome.DEAD].add(key)
         for run in self._runs(unique_since_ms):
-            # Without its dead record an operator could not retry the task, so a queued one runs again instead.
+            # The history alone must not mark a queued task as dead. Without a record in the dead-letter topic, an
+            # operator could not retry the task, so it is left to run again.
             is_unsafe = run.state in (Outcome.DEAD, Outcome.ABANDONED) and run.key in queued
             if run.state in ended and run.key > 0 and not is_unsafe:
                 ended[Outcome(run.state)].add(run.key)
         for outcome, keys in ended.items():
-            old = (key for key in keys if 0 < key < below)
-            while batch := list(islice(old, MARK_KEYS)):
-                self._keys.execute(batch, outcome=outcome)
+            old = (key for key in keys if 0 < key < first_new_key)
+            while batch := list(islice(old, KEYS_PER_MARK)):
+                self._keys.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
             queued -= keys
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in ended.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
-        return LedgerLoss(now_ms, below, covering_ranges(queued, RANGES_MAX))
+        return LedgerLoss(now_ms, first_new_key, covering_ranges(queued, RANGES_MAX))
 
     def _queued(self) -> BitMap64:
         """Return the keys of all records that the owners of the partitions will read."""
         with OpenRecords.of_cluster(self._kafka, self._prefix, KAFKA_TIMEOUT_S, delayed=True) as records:
-            return BitMap64(_keys_of(key for batch in records.read() for key, _ in batch))
+            return BitMap64(_decode_keys(key for batch in records.read() for key, _ in batch))
 
     def _runs(self, since_ms: int) -> Iterator[EndedRun]:
         for block in self._history():
@@ -115,7 +119,7 @@ class LedgerRebuild:
             yield from reader.records("")
 
 
-def _keys_of(raw_keys: Iterable[bytes | None]) -> Iterator[int]:
+def _decode_keys(raw_keys: Iterable[bytes | None]) -> Iterator[int]:
     return (int.from_bytes(raw, "big") for raw in raw_keys if raw is not None and len(raw) == KEY_BYTES)
 
 

@@ -1,14 +1,18 @@
-"""Makes sure that the topics belong to this cluster before the node reads or changes them.
+"""Makes sure that the Kafka topics belong to this cluster before the node reads or changes them.
 
-A cluster has an identity in its ledger, and records it in the owner topic with the addresses of its nodes. If another
-identity is recorded there, either two clusters were given the same prefix or this cluster has lost its ledger.
-`engine/members/takeover.py` decides which. In the first case the node exits. In the second it rebuilds the ledger
-(`ledger_rebuild.py`) and only then records the new owner, so an interrupted takeover starts again.
+Each cluster has a random *identity* in its *ledger*, the state that Raft replicates (`KeyService`). It writes that
+identity and the addresses of its nodes to the owner topic, as the *owner record*. Its running nodes also send a
+heartbeat through Kafka.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. It issues the integer *keys* that
-identify tasks, and a *barrier* waits until the local replica has all earlier changes. A *binding* there ties a string
-to a key until an expiry time, and the first one wins. The identity is stored as the expiry time of such a binding: a
-random number so large that it never expires.
+If a starting node finds another identity in the owner record, `engine/members/takeover.py` tells two cases apart:
+
+- Two clusters were given the same topic prefix. The node exits.
+- This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
+  and only then writes a new owner record, so an interrupted takeover starts again.
+
+The identity is stored in one of the ledger's *bindings*, which otherwise serve to deduplicate submits. A binding ties a
+string to a *key* (a task's integer ID) until an expiry time, and the first one wins. The identity is the expiry time of
+the binding `IDENTITY`: a random number so large that the binding never expires.
 """
 
 from __future__ import annotations
@@ -37,13 +41,14 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.system.loopback import is_loopback
 
-IDENTITY = "cluster:identity"  # the unique value whose binding stores the identity
-LOST = "cluster:lost ledger"  # the value whose binding holds the highest key of the earlier ledger, for 0.2 nodes
+IDENTITY = "cluster:identity"
+# After a takeover, this string is bound to the highest key of the lost ledger. Nodes of version 0.2 read it there.
+LOST = "cluster:lost ledger"
 LEDGER_IDENTITY_VALUES = (IDENTITY, LOST)
 IDENTITY_BITS = 61
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 RETRY_S = 0.2
-STORE_S = 10.0
+WRITE_TIMEOUT_S = 10.0
 
 _log = logging.getLogger(__name__)
 
@@ -54,17 +59,26 @@ def host_of(addresses: Collection[str]) -> str:
 
 
 def has_issued_keys(high_water: int) -> bool:
-    """Return whether a ledger has reserved keys for tasks. Its identity takes a few, but fewer than a block."""
+    """Return whether a ledger has issued keys for tasks, given `high_water`, the lowest key that it never issued.
+
+    Storing the identity uses up a few keys, but fewer than the smallest block that is reserved for tasks.
+    """
     return high_water > BLOCK_KEYS_MIN
 
 
 class TopicsOwner:
     """Establishes the ownership of the topics, after which `update` keeps addresses and partition count current.
 
-    `on_confirmed()` is called once the topics are known to be this cluster's, which needs no quorum after a restart.
-    `on_readable(lost_below)` follows when the node may read tasks; keys under `lost_below` came from an earlier ledger.
-    `is_confirmed` is set after that, and allows new keys. `loss` describes the last takeover, if there was one.
-    The heartbeat starts before `on_confirmed()` and outlasts `stop()`: call `leave()` when the node runs no more tasks.
+    The heartbeat continues after `stop()`. Call `leave()` to end it when the node runs no more tasks.
+
+    Args:
+        on_confirmed: Called once the topics are known to be this cluster's. After a restart, that needs no quorum.
+        on_readable: Called next, when the local ledger has caught up and the node may read tasks. Keys below its
+            argument were issued by a ledger that was lost.
+
+    Attributes:
+        is_confirmed: Set after both calls. The node may then issue new keys.
+        loss: What was lost in the last takeover, if there was one.
     """
 
     def __init__(
@@ -79,7 +93,7 @@ class TopicsOwner:
         failed: Callable[[BaseException], None],
     ) -> None:
         self._settings, self._keys, self._producer = settings, keys, producer
-        self._topic = TopicOwner(settings.kafka_access, settings.prefix)
+        self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)
         self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, keys, orders)
         self._on_confirmed, self._on_readable = on_confirmed, on_readable
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
@@ -90,22 +104,22 @@ class TopicsOwner:
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
-        self._partitions = PARTITIONS  # of the task topic, as far as this node has asked for them
+        self._requested_partitions = PARTITIONS  # the most that this node has requested for the task topic
         node = f"{host_of([settings.listen])} {settings.listen}"
         self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed)
         self.leave, self.monitor = self._heartbeat.stop, self._heartbeat.client
 
     def _run(self) -> None:
-        if not self._repeat(self._establish_ownership, RETRY_S):
+        if not self._retry_until_true(self._establish_ownership, RETRY_S):
             return
         self.is_rebuilding = False
         self._heartbeat.start()
         self._on_confirmed()
-        if self._repeat(self._has_caught_up, RETRY_S):
+        if self._retry_until_true(self._has_caught_up, RETRY_S):
             bound = self._keys.binding(LOST)
-            below_by_ledger = 0 if bound is None else bound.key + 1
-            below_by_record = 0 if self.loss is None else self.loss.below
-            self._on_readable(max(below_by_ledger, below_by_record))
+            lost_below_in_ledger = 0 if bound is None else bound.key + 1
+            lost_below_in_record = 0 if self.loss is None else self.loss.below
+            self._on_readable(max(lost_below_in_ledger, lost_below_in_record))
             self.is_confirmed.set()
 
     def update(self) -> None:
@@ -119,14 +133,16 @@ class TopicsOwner:
     def await_takeover(self, timeout_s: float) -> None:
         """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
 
-        A restored cluster may take over because its voters were nodes of the previous owner, which a new voter was not.
+        Call this before adding a voter. A restored cluster is allowed to take over because its voters are listed in
+        the old owner record. A new voter is not listed there, so adding it too early would prevent the takeover.
+
         A cluster that keeps its identity does not wait, so its voters can change while Kafka is down.
         """
         may_be_pending = not self._local_identity() or self._may_take_over
         if may_be_pending and not self.is_confirmed.wait(timeout_s):
             raise Unavailable("this cluster does not own its Kafka topics yet: try again when the node is ready")
 
-    def _repeat(self, step: Callable[[], bool], every_s: float) -> bool:
+    def _retry_until_true(self, step: Callable[[], bool], every_s: float) -> bool:
         """Call `step` until it returns True. Return False if the node stops first."""
         while not self._thread.stopping.is_set():
             try:
@@ -138,15 +154,16 @@ class TopicsOwner:
         return not self._thread.stopping.is_set()
 
     def _has_caught_up(self) -> bool:
+        """Wait until the local replica of the ledger has all earlier changes, which is called a barrier."""
         self._keys.barrier()
         return True
 
     def _establish_ownership(self) -> bool:
         """Return whether the topics are this cluster's. False means to try again. Raises `ForeignTopics`."""
         try:
-            owner = self._topic.read()
+            owner = self._owner_topic.read()
         except SettingsError as error:
-            _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._topic.topic, error)
+            _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._owner_topic.topic, error)
             self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
         cluster = self._local_identity()
@@ -154,11 +171,11 @@ class TopicsOwner:
         cluster = cluster or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
-            self._write(cluster, self._settings.name, _now_ms(), None)
-            owner = self._topic.read()
+            self._write_owner(cluster, self._settings.name, _now_ms(), None)
+            owner = self._owner_topic.read()
         elif owner is None or owner.cluster != cluster:
             self._take_over(cluster, owner)
-            owner = self._topic.read()
+            owner = self._owner_topic.read()
         if owner is None or owner.cluster != cluster:
             return False
         self.loss, self._heartbeat.offset = owner.loss, owner.offset + 1
@@ -183,7 +200,7 @@ class TopicsOwner:
 
         They may also be this cluster's own, from before its upgrade from version 0.1.
         """
-        if not self._topic.were_used():
+        if not self._owner_topic.were_used():
             return False
         if self._settings.take_over_topics == UNOWNED:
             return True  # also after an interrupted takeover, which has already reserved and marked keys
@@ -201,34 +218,37 @@ class TopicsOwner:
         """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
         settings, members = self._settings, self._keys.members()
         why = why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
-        if not why and self._topic.is_in_use(RUNNING_S):
+        if not why and self._owner_topic.is_in_use(RUNNING_S):
             why = owner_is_running(settings.prefix, owner)
-        if self._topic.read() != owner:
+        if self._owner_topic.read() != owner:
             return
         if why:
             raise ForeignTopics(why)
         _log.warning(
             "topics_taken_over topic=%s from=%s: this cluster has a new ledger and is rebuilding it from Kafka; "
             "`quorate status` lists what is lost",
-            self._topic.topic,
+            self._owner_topic.topic,
             "unknown" if owner is None else owner.node,
         )
         self.is_rebuilding = True
         loss = self._rebuild.run(_now_ms(), 0 if owner is None else owner.unique_since_ms)
         if loss.below > 1:  # Kafka had at least one key
             self._keys.confirm(LOST, self._keys.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
-        self._write(cluster, settings.name, loss.at_ms, owner, loss)
+        self._write_owner(cluster, settings.name, loss.at_ms, owner, loss)
 
     def _follow_membership(self) -> None:
         """On the leader, record the current nodes, and add partitions if there are more voters."""
         if self._may_use_owner_topic:
             self._record_nodes()
-        # A replacement adds one voter for a while, and Kafka could never remove partitions that were added for it.
+        # Count one voter less, because replacing a voter briefly adds one, and Kafka cannot remove partitions again.
         topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members()) - 1
-        if self._keys.leader() == self._settings.listen and (wanted := partitions_of(topic, voters)) > self._partitions:
+        if (
+            self._keys.leader() == self._settings.listen
+            and (wanted := partitions_of(topic, voters)) > self._requested_partitions
+        ):
             with suppress(SettingsError):  # a refused login is logged by the producers
                 add_partitions(self._settings.kafka_access, [topic], nodes=voters)
-            self._partitions = wanted
+            self._requested_partitions = wanted
 
     def _record_nodes(self) -> None:
         """On the leader, rewrite the owner record if its nodes are outdated. Raises `ForeignTopics`."""
@@ -236,16 +256,16 @@ class TopicsOwner:
         if self._keys.leader() != self._settings.listen:
             self._recorded_nodes = []
         elif nodes != self._recorded_nodes:
-            cluster, owner = self._local_identity(), self._topic.read(create=False)
+            cluster, owner = self._local_identity(), self._owner_topic.read(create=False)
             if owner is not None and owner.cluster != cluster:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
             if owner is None or (list(owner.nodes), owner.host) == (nodes, host_of(self._keys.members())):
                 self._recorded_nodes = nodes
                 self._heartbeat.offset = 0 if owner is None else owner.offset + 1
             else:
-                self._write(cluster, owner.node, owner.at_ms, owner)
+                self._write_owner(cluster, owner.node, owner.at_ms, owner)
 
-    def _write(
+    def _write_owner(
         self, cluster: str, node: str, at_ms: int, previous: Owner | None, loss: LedgerLoss | None = None
     ) -> None:
         """Append an owner record. Only reading the topic again shows whether it counts.
@@ -255,8 +275,8 @@ class TopicsOwner:
         offset, host = NOBODY if previous is None else previous.offset, host_of(self._keys.members())
         record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
-        self._producer.send(self._topic.topic, [(b"", record)], lambda _: is_answered.set(), chosen=PARTITION)
-        is_answered.wait(STORE_S)
+        self._producer.send(self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), chosen=PARTITION)
+        is_answered.wait(WRITE_TIMEOUT_S)
 
 
 def _now_ms() -> int:

@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # t
 from quorate.cluster.client.client import Client
 from quorate.cluster.engine.outcomes.result_index import Found, slack_s
 from quorate.cluster.kafka.queries.lag import TopicEnds
-from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, keep_for
+from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
@@ -150,14 +150,14 @@ def test_result_retention_is_the_ttl_plus_slack(tmp_path: Path, kafka: str) -> N
 
 def test_a_failure_to_set_retention_is_returned_and_not_raised(kafka: str, topic_prefix: str) -> None:
     assert f"retention of {topic_prefix}.none was not set" in (
-        keep_for(kafka, f"{topic_prefix}.none", FAR_S, FAR_S) or ""
+        set_retention(kafka, f"{topic_prefix}.none", FAR_S, FAR_S) or ""
     )
 
 
 class Reader:
-    """A started `ResultReader`. `handed_out` stands in for the ledger's highest reserved key."""
+    """A started `ResultReader`. `first_unissued_key` stands in for the ledger's answer."""
 
-    def __init__(self, kafka: str, prefix: str, producer: TaskProducer, handed_out: int | None) -> None:
+    def __init__(self, kafka: str, prefix: str, producer: TaskProducer, first_unissued_key: int | None) -> None:
         self.errors: list[BaseException] = []
         self.results = ResultReader(
             kafka,
@@ -165,7 +165,7 @@ class Reader:
             dead_topic(prefix),
             producer,
             ttl_s=1.0,
-            handed_out=lambda _: handed_out,
+            first_unissued_key=lambda _: first_unissued_key,
             failed=self.errors.append,
         )
         self.results.start()
@@ -177,7 +177,7 @@ def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topi
     ensure_topics(broker.bootstrap, topics)
     producer = TaskProducer(broker.bootstrap, acks="all", name="test")
     broker.kill()
-    reader = Reader(broker.bootstrap, topic_prefix, producer, handed_out=0)
+    reader = Reader(broker.bootstrap, topic_prefix, producer, first_unissued_key=0)
     try:
         time.sleep(40.0)
         broker.restart()
@@ -196,8 +196,8 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str)
     ends = TopicEnds(kafka, topics[:1])
     readers: list[Reader] = []
 
-    def read(handed_out: int | None) -> ResultReader:
-        readers.append(Reader(kafka, topic_prefix, producer, handed_out))
+    def read(first_unissued_key: int | None) -> ResultReader:
+        readers.append(Reader(kafka, topic_prefix, producer, first_unissued_key))
         return readers[-1].results
 
     try:

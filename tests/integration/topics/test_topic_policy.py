@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from quorate import Client
-from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
+from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, repair_topics, set_retention
 from quorate.cluster.kafka.topics.topic_rules import KEPT_FOREVER
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
 from quorate.cluster.kafka.topics.topic_survey import survey
@@ -92,7 +92,7 @@ def test_a_rejected_segment_size_does_not_take_the_retention_with_it(
     create(kafka, "fixed.tasks", {"retention.ms": "60000"})
     create(kafka, "fixed.results", {})
     repair_topics(kafka, ["fixed.tasks"])
-    assert keep_for(kafka, "fixed.results", 3600.0, 600.0) is None
+    assert set_retention(kafka, "fixed.results", 3600.0, 600.0) is None
     until(lambda: is_kept_forever(kafka, "fixed.tasks"), "tasks do not expire", WITHIN_S)
     until(lambda: settings_of(kafka, "fixed.results")["retention.ms"] == "3600000", "results expire", WITHIN_S)
     assert "topic_setting_skipped topics=fixed.tasks setting=segment.bytes=" in caplog.text

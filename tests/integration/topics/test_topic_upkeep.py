@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.chaos.injection.proxy import Proxy
-from quorate.cluster.kafka.topics.topic_admin import ensure_topics, keep_for
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
@@ -33,7 +33,7 @@ def test_retention_is_set_when_kafka_is_back(kafka, topic_prefix, tmp_path, capl
         return [topic for topic in topics if settings_of(kafka, topic)["retention.ms"] == "777000"]
 
     for topic in topics:
-        assert keep_for(kafka, topic, 777.0, 60.0) is None
+        assert set_retention(kafka, topic, 777.0, 60.0) is None
     until(lambda: wrong() == topics, "the topics are as somebody else made them", WITHIN_S)
     away, listen = free_addresses(2)
     settings = NodeSettings(listen=listen, kafka=away, data_dir=tmp_path, prefix=topic_prefix, history_mb=0)
@@ -44,7 +44,7 @@ def test_retention_is_set_when_kafka_is_back(kafka, topic_prefix, tmp_path, capl
         adjusted = node.submit(adjust_topics, settings, lambda: 1, stopping)
         producer = TaskProducer(kafka, acks="all", name="test")
         ended.callback(producer.stop)
-        ended.callback(Reader(away, topic_prefix, producer, handed_out=0).results.stop)
+        ended.callback(Reader(away, topic_prefix, producer, first_unissued_key=0).results.stop)
         failures = ("topics_not_looked_at", "results_not_read_yet")
         until(lambda: all(word in caplog.text for word in failures), "both have tried in vain", WITHIN_S)
 

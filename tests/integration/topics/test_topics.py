@@ -18,7 +18,7 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, keep_for, repair_topics
+from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, repair_topics, set_retention
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_rules import SEGMENT_BYTES, wanted_settings
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -61,7 +61,7 @@ def test_a_topic_whose_retention_would_delete_queued_tasks_is_repaired(kafka: st
 def test_retention_is_set_on_a_topic_that_appears_late(kafka: str, topic_prefix: str) -> None:
     topic = f"{topic_prefix}.results"
     with ThreadPoolExecutor(1) as node:
-        refusal = node.submit(keep_for, kafka, topic, 3600.0, 60.0, timeout_s=30.0)
+        refusal = node.submit(set_retention, kafka, topic, 3600.0, 60.0, timeout_s=30.0)
         wait([refusal], 1.0)  # lets its first request find no topic
         ensure_topics(kafka, [topic])
         assert refusal.result() is None
@@ -69,7 +69,7 @@ def test_retention_is_set_on_a_topic_that_appears_late(kafka: str, topic_prefix:
 
 
 def test_keep_for_reports_a_topic_that_never_appears(kafka: str, topic_prefix: str) -> None:
-    assert f"retention of {topic_prefix} was not set" in keep_for(kafka, topic_prefix, 3600.0, 60.0, timeout_s=0.5)
+    assert f"retention of {topic_prefix} was not set" in set_retention(kafka, topic_prefix, 3600.0, 60.0, timeout_s=0.5)
 
 
 def run_topics(kafka: str, prefix: str, how: str) -> str:

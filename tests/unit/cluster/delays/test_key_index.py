@@ -16,13 +16,13 @@ TIER = "t.delay.60s", 0
 def test_what_was_read_is_not_read_again() -> None:
     index = KeyIndex()
     assert index.unread(TIER, 5, 20) == Span(5, 20)
-    index.read(TIER, range(100, 115), Span(5, 20))
+    index.add(TIER, range(100, 115), Span(5, 20))
     assert index.unread(TIER, 7, 30) == Span(20, 30)
 
 
 def test_what_was_completed_is_forgotten() -> None:
     index = KeyIndex()
-    index.read(TIER, range(1, CHUNK_RECORDS + 1), Span(0, CHUNK_RECORDS))
+    index.add(TIER, range(1, CHUNK_RECORDS + 1), Span(0, CHUNK_RECORDS))
     assert len(index) == CHUNK_RECORDS
     assert index.unread(TIER, CHUNK_RECORDS, CHUNK_RECORDS) == Span(CHUNK_RECORDS, CHUNK_RECORDS)
     assert len(index) == 0
@@ -36,7 +36,7 @@ def test_spans_hold_all_records_that_are_sought_and_little_else(batches: list[in
     # Given: the record at each offset has the offset as its key
     index, end = KeyIndex(), 0
     for count in batches:
-        index.read(TIER, range(end, end + count), Span(end, end + count))
+        index.add(TIER, range(end, end + count), Span(end, end + count))
         end += count
     # When
     spans = index.spans(wanted).get(TIER, [])

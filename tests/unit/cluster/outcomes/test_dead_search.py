@@ -143,11 +143,11 @@ def test_settled_tasks_are_known_by_key_and_records_that_are_no_tasks_by_place()
     # Given
     view = SettledDead()
     for record in (dead(1, 0), dead(2, 1), NO_TASK):
-        view.read(record.key, decode_dead(record.value))
-    assert view.open_count() == 2
+        view.add(record.key, decode_dead(record.value))
+    assert view.unsettled_count() == 2
     # When
     for record in (settlement(1, "1:0"), settlement(0, "1:8")):
-        view.read(record.key, decode_dead(record.value))
+        view.add(record.key, decode_dead(record.value))
     # Then
     assert [view.has(1, "1:0"), view.has(2, "1:1"), view.has(0, "1:8"), view.has(0, "1:9")] == [
         True,
@@ -156,21 +156,21 @@ def test_settled_tasks_are_known_by_key_and_records_that_are_no_tasks_by_place()
         False,
     ]
     assert [view.knows(1), view.knows(3)] == [True, False]
-    assert view.open_count() == 1
-    assert view.open_keys() == [2]
+    assert view.unsettled_count() == 1
+    assert view.unsettled_keys() == [2]
 
 
 def test_a_dead_record_that_is_stored_again_after_its_settlement_stays_settled() -> None:
     view = SettledDead()
     for record in (dead(1, 0), settlement(1, "1:0"), dead(1, 7)):
-        view.read(record.key, decode_dead(record.value))
+        view.add(record.key, decode_dead(record.value))
     assert view.has(1, "1:7")
-    assert view.open_count() == 0
+    assert view.unsettled_count() == 0
 
 
 def test_places_of_what_is_no_task_are_bounded() -> None:
     view = SettledDead()
     for offset in range(PLACES_MAX + 1):
-        view.read(b"", Settlement(verb=Verb.DISCARD, place=f"0:{offset}", who="", at_ms=0))
+        view.add(b"", Settlement(verb=Verb.DISCARD, place=f"0:{offset}", who="", at_ms=0))
     assert not view.has(0, "0:0")
     assert view.has(0, f"0:{PLACES_MAX}")

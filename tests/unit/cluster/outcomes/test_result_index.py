@@ -19,14 +19,14 @@ def view(**fields: int) -> ResultIndex:
 
 def test_a_result_is_known_until_its_time_is_over() -> None:
     seen = view()
-    seen.read(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
     assert seen.find(7, now_ms=1000 + TTL_MS - 1) == Found(b"r")
     assert seen.find(7, now_ms=1000 + TTL_MS) == GONE
 
 
 def test_of_a_key_without_a_result_nothing_is_known() -> None:
     seen = view()
-    seen.read(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
     seen.expire(now_ms=10 * TTL_MS)
     assert seen.find(6, now_ms=10 * TTL_MS) == Found()
     assert seen.find(8, now_ms=10 * TTL_MS) == Found()
@@ -36,7 +36,7 @@ def test_of_a_key_without_a_result_nothing_is_known() -> None:
 def test_an_expired_result_stays_known_as_gone_after_its_place_was_forgotten(chunk_records: int) -> None:
     seen = view(chunk_records=chunk_records)
     for key in (7, 8, 9):
-        seen.read(0, key, 1000, key, b"r", now_ms=1000)
+        seen.add(0, key, 1000, key, b"r", now_ms=1000)
     seen.expire(now_ms=1000 + TTL_MS)
     assert len(seen) == 0
     assert [seen.find(key, now_ms=1000 + TTL_MS) for key in (7, 8, 9)] == [GONE] * 3
@@ -45,7 +45,7 @@ def test_an_expired_result_stays_known_as_gone_after_its_place_was_forgotten(chu
 
 def test_a_result_that_was_expired_when_it_was_read_is_gone() -> None:
     seen = view()
-    seen.read(0, 0, 1000, 7, b"r", now_ms=1000 + TTL_MS)
+    seen.add(0, 0, 1000, 7, b"r", now_ms=1000 + TTL_MS)
     assert seen.find(7, now_ms=1000 + TTL_MS) == GONE
     assert seen.floor == 8
 
@@ -54,7 +54,7 @@ def test_a_value_that_is_not_at_hand_any_more_is_known_by_its_place() -> None:
     seen = view(chunk_records=2)
     large = b"x" * (33 << 20)
     for offset, key in enumerate((7, 8, 9)):
-        seen.read(3, offset, 1000, key, large, now_ms=1000)
+        seen.add(3, offset, 1000, key, large, now_ms=1000)
     assert seen.find(9, now_ms=1000) == Found(large)
     assert seen.find(7, now_ms=1000) == Found(spans=(Span(3, 0, 1),))
 
@@ -62,14 +62,14 @@ def test_a_value_that_is_not_at_hand_any_more_is_known_by_its_place() -> None:
 def test_a_chunk_of_large_results_ends_early_as_it_is_read_as_a_whole() -> None:
     seen = view()
     for key in range(200):
-        seen.read(0, key, 1000, key, b"x" * (500 << 10), now_ms=1000)
+        seen.add(0, key, 1000, key, b"x" * (500 << 10), now_ms=1000)
     assert seen.find(6, now_ms=1000) == Found(spans=(Span(0, 5, 10),))
 
 
 def test_the_newest_place_of_a_key_comes_first() -> None:
     seen = view(chunk_records=1)
-    seen.read(0, 0, 1000, 7, b"old", now_ms=1000)
-    seen.read(0, 1, 1001, 7, b"x" * (65 << 20), now_ms=1001)
+    seen.add(0, 0, 1000, 7, b"old", now_ms=1000)
+    seen.add(0, 1, 1001, 7, b"x" * (65 << 20), now_ms=1001)
     assert seen.find(7, now_ms=1001).spans == (Span(0, 1, 2), Span(0, 0, 1))
 
 
@@ -77,9 +77,9 @@ def test_partitions_have_chunks_of_their_own() -> None:
     seen = view(chunk_records=2)
     large = b"x" * (40 << 20)
     for partition, key in ((0, 7), (1, 8), (0, 9), (1, 10)):
-        seen.read(partition, key, 1000, key, b"r", now_ms=1000)
-    seen.read(0, 11, 1000, 11, large, now_ms=1000)
-    seen.read(0, 12, 1000, 12, large, now_ms=1000)
+        seen.add(partition, key, 1000, key, b"r", now_ms=1000)
+    seen.add(0, 11, 1000, 11, large, now_ms=1000)
+    seen.add(0, 12, 1000, 12, large, now_ms=1000)
     assert seen.find(7, now_ms=1000).spans == (Span(0, 7, 10),)
     assert seen.find(8, now_ms=1000).spans == (Span(1, 8, 11),)
 
@@ -88,8 +88,8 @@ def test_a_chunk_spans_a_small_part_of_the_slack_so_that_it_expires_in_time() ->
     """Else a floor that is told at one hour would not cover what had expired by then."""
     seen = view()
     late_ms = 1000 + int(slack_s(TTL_S) * 1000) // 8 + 1
-    seen.read(0, 0, 1000, 7, b"r", now_ms=1000)
-    seen.read(0, 1, late_ms, 8, b"r", now_ms=late_ms)
+    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.add(0, 1, late_ms, 8, b"r", now_ms=late_ms)
     seen.expire(now_ms=1000 + TTL_MS)
     assert seen.floor == 8
     assert len(seen) == 1
@@ -98,8 +98,8 @@ def test_a_chunk_spans_a_small_part_of_the_slack_so_that_it_expires_in_time() ->
 def test_beyond_the_bound_the_oldest_places_are_gone_before_their_time() -> None:
     seen = view(chunk_records=10, records_max=100)
     for key in range(1, 1001):
-        seen.read(0, key, 1000, key, b"x" * (64 << 10), now_ms=1000)
-    seen.read(0, 1001, 1000, 1001, b"x" * (65 << 20), now_ms=1000)
+        seen.add(0, key, 1000, key, b"x" * (64 << 10), now_ms=1000)
+    seen.add(0, 1001, 1000, 1001, b"x" * (65 << 20), now_ms=1000)
     assert len(seen) == 91
     assert seen.find(1, now_ms=1000) == GONE
     assert seen.find(910, now_ms=1000) == GONE
@@ -109,7 +109,7 @@ def test_beyond_the_bound_the_oldest_places_are_gone_before_their_time() -> None
 def test_repeated_results_of_a_key_do_not_use_up_the_bound() -> None:
     seen = view(chunk_records=10, records_max=100)
     for offset in range(1000):
-        seen.read(0, offset, 1000, 1 + offset // 2, b"r", now_ms=1000)
+        seen.add(0, offset, 1000, 1 + offset // 2, b"r", now_ms=1000)
     assert seen.find(500, now_ms=1000) == Found(b"r")
     seen.expire(now_ms=10 * TTL_MS)
     assert len(seen) == 0
@@ -117,8 +117,8 @@ def test_repeated_results_of_a_key_do_not_use_up_the_bound() -> None:
 
 def test_what_was_deleted_before_this_node_could_read_it_may_be_gone() -> None:
     seen = view()
-    seen.miss_below(100)
-    seen.read(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.assume_gone_below(100)
+    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
     assert seen.find(99, now_ms=1000) == GONE
     assert seen.find(100, now_ms=1000) == Found()
     assert seen.find(7, now_ms=1000) == Found(b"r")
@@ -128,7 +128,7 @@ def test_what_was_deleted_before_this_node_could_read_it_may_be_gone() -> None:
 def test_a_key_below_those_that_expired_here_is_not_gone_for_that() -> None:
     """A client that submits seldom uses keys that were drawn long before."""
     seen = view()
-    seen.read(0, 0, 1000, 500, b"r", now_ms=1000)
+    seen.add(0, 0, 1000, 500, b"r", now_ms=1000)
     seen.expire(now_ms=2 * TTL_MS)
     assert seen.find(3, now_ms=2 * TTL_MS) == Found()
 
