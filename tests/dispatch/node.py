@@ -98,12 +98,12 @@ class Node:
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,
             "held": len(queues._held) or queues._held.counts,
-            "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._orders,
+            "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._counts_by_order,
             "lent": lender.keys or lender._loans,
             "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered(),
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,
-            "tenants": queues.tenants._running or queues.tenants._overflow,
+            "tenants": queues.tenants._running or queues.tenants._awaiting_turn,
             "dispatcher": queues._dispatcher._queued,
         }
         return {name: part for name, part in parts.items() if part}

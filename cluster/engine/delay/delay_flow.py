@@ -2,8 +2,10 @@
 
 A *tier* is a Kafka topic in which every record waits equally long: 15 s, one minute, four minutes and so on. A task
 passes through ever shorter tiers, and spends its last seconds in an in-memory heap. Tasks with a delay under 15 s are
-written to the `near` topic, which has no wait. `DelayFlow` does no I/O: it returns instructions (`Pause`, `Resume`,
-`Move` and `RunHere`), and its caller reports their results.
+written to the `near` topic, which has no wait. A node owns the partitions with the same `number` in all tiers together.
+
+`DelayFlow` does no I/O. It returns instructions (`Pause`, `Resume`, `Move` and `RunHere`), and its caller reports their
+results:
 
     read from a tier -> its wait is not over -> Pause the partition until then
                      -> due in 15 s or more  -> Move to the next tier
@@ -12,17 +14,15 @@ written to the `near` topic, which has no wait. `DelayFlow` does no I/O: it retu
     heap -> due -> RunHere, for short tasks that run when due -> `ran`, or `requeue`
                 -> Move to the task topic, for all others     -> `moves_acked`
 
-An offset *completes*, and may be committed, only when Kafka has acknowledged the moved record, or the task has run and
-is *marked* as executed in the *ledger*, the state that Raft replicates. The next node to own the partition therefore
-reads again whatever was interrupted. Duplicates have the same *key* (task ID) and attempt, and are detected where they
-run. Tasks that are already executed (usually cancelled) are dropped, and so are records that an operator has replaced
-with one that is due now.
+An offset *completes*, and may be committed, only when Kafka has acknowledged the moved record, or when the task has run
+and is *marked* as executed in the *ledger*, the state that Raft replicates. The partition's next owner therefore reads
+again whatever was interrupted. The resulting duplicates have the same *key* (task ID), and are detected where they run.
 
-A *queue* is the tasks with the same handler, priority, tenant and similar properties. A node owns the partitions with
-the same `number` in all tiers together.
+Two kinds of record are dropped on the way: tasks that are already executed, usually because they were cancelled, and
+records that an operator has *replaced* with a copy that is due now, in order to run the task early.
 
-Memory is bounded for the heap and for unacknowledged moves. At either bound, and when its first record must still wait,
-a partition *sleeps*: it is paused, and the records that were read ahead are read again when it resumes.
+The heap and the unacknowledged moves are bounded. At either bound, the partition is paused too. Records that the Kafka
+client had already fetched from a paused partition are read again when it resumes.
 """
 
 from __future__ import annotations
@@ -64,7 +64,8 @@ class Routes:
 
     Attributes:
         tasks: The task topic.
-        queue: Returns the queue of a task, or raises `RecordError` if the record contains no task.
+        queue: Returns the queue of a task (its handler, priority, tenant and so on). Raises `RecordError` if the record
+            contains no task.
         tier: Returns the topic of the tier with this wait.
         room: Given a queue and a number of due tasks, returns how many of them may be offered to this node.
         dead: Returns the topic and the value for an unreadable record, given the reason and its bytes.
@@ -86,8 +87,8 @@ class _Partition:
         since_ms: When the partition was assigned.
         is_leaving: Whether it is being handed over to another node.
         window: The offsets that were read, and which of them have completed.
-        next: The offset that is expected next.
-        wakes_ms: When to resume the partition, if it is paused.
+        next_offset: The offset that is expected next.
+        paused_until_ms: When to resume the partition, or None if it is not paused.
     """
 
     wait_s: int | None
@@ -96,8 +97,8 @@ class _Partition:
     is_leaving: bool = False
     moving: int = 0  # records sent and not acknowledged
     window: OffsetWindow = field(default_factory=OffsetWindow)
-    next: int | None = None
-    wakes_ms: int | None = None
+    next_offset: int | None = None
+    paused_until_ms: int | None = None
     resumed_ms: int | None = None  # set from a resume until the next record is read
     gap: tuple[int, int] | None = None  # the last gap in the offsets: (expected, received)
     is_truncated: bool = False  # the log was truncated: records already read still fire, but no offset is committed
@@ -113,8 +114,8 @@ class _Waiting(NamedTuple):
 class DelayFlow:
     """The state of the tier partitions that this node owns.
 
-    `executed(keys)` returns whether each key has been executed. When an operator replaces a record, the ledger stores a
-    text that identifies the record, and `is_confirmed(text)` returns whether it has such an entry.
+    Both callbacks read the ledger. `executed(keys)` returns whether each key has been executed. `is_confirmed(text)`
+    returns whether an operator has replaced a record, given the text with which `replacement_of` identifies it.
 
     In `counters`, "fired" counts the tasks that became due, and "climbed" those that moved to another tier.
     """
@@ -154,7 +155,7 @@ class DelayFlow:
 
     def next_ms(self) -> int | None:
         """Return when `tick` should be called next."""
-        times = [each.wakes_ms for each in self._partitions.values() if each.wakes_ms is not None]
+        times = [each.paused_until_ms for each in self._partitions.values() if each.paused_until_ms is not None]
         if self._heap.next_ms is not None:
             times.append(self._heap.next_ms)
         return min(times, default=None)
@@ -162,14 +163,17 @@ class DelayFlow:
     def assigned(
         self, tier_partition: TierPartition, wait_s: int | None, now_ms: int, *, is_clean: bool = False
     ) -> None:
-        """Start tracking a partition that this node now owns. `wait_s` and `is_clean` are as in `_Partition`."""
+        """Start tracking a partition that this node now owns.
+
+        `wait_s` is the tier's wait, or None for `near`. `is_clean` says that the previous owner handed over gracefully.
+        """
         self._partitions[tier_partition] = _Partition(wait_s, now_ms, is_clean)
 
     def leave(self, number: int) -> None:
         """Stop reading and firing the partitions with this number. Moves and runs in progress can still complete."""
         for tier_partition, partition in self._partitions.items():
             if tier_partition.partition == number:
-                partition.is_leaving, partition.wakes_ms, partition.resumed_ms = True, None, None
+                partition.is_leaving, partition.paused_until_ms, partition.resumed_ms = True, None, None
         self._heap.drop(lambda waiting: waiting.record.tier_partition.partition == number)
 
     def truncated(self, tier_partition: TierPartition, fresh: TierPartition, now_ms: int) -> None:
@@ -179,7 +183,7 @@ class DelayFlow:
         were already read still fire, even if Kafka has lost them.
         """
         former = self._partitions[tier_partition]
-        former.is_truncated, former.wakes_ms, former.resumed_ms = True, None, None
+        former.is_truncated, former.paused_until_ms, former.resumed_ms = True, None, None
         self.assigned(fresh, former.wait_s, now_ms, is_clean=former.is_clean)
         self._partitions[fresh].is_leaving = former.is_leaving
 
@@ -196,12 +200,12 @@ class DelayFlow:
     def read(self, tier_partition: TierPartition, batch: Sequence[TierRecord], now_ms: int) -> list[Instruction]:
         """Process records of one partition, in offset order."""
         partition = self._partitions.get(tier_partition)
-        if partition is None or partition.is_leaving or partition.wakes_ms is not None:
+        if partition is None or partition.is_leaving or partition.paused_until_ms is not None:
             return []  # records that arrive during a pause are read again later
         to_next_tier: list[tuple[MovingRecord, Delayed]] = []
         out: list[Instruction] = []
         for raw in batch:
-            expected = partition.next
+            expected = partition.next_offset
             if expected is not None and raw.offset < expected:
                 continue
             if expected is not None and raw.offset > expected and partition.gap != (expected, raw.offset):
@@ -212,15 +216,19 @@ class DelayFlow:
                 break
             record = MovingRecord(tier_partition, raw.offset, raw.key or b"", raw.value or b"")
             delayed = _decoded(record)
-            wakes_ms = self._wakes_ms(partition, raw, delayed, len(to_next_tier), now_ms)
-            if wakes_ms is not None:
-                partition.next, partition.wakes_ms, partition.resumed_ms = raw.offset, wakes_ms, None
+            paused_until_ms = self._paused_until_ms(partition, raw, delayed, len(to_next_tier), now_ms)
+            if paused_until_ms is not None:
+                partition.next_offset, partition.paused_until_ms, partition.resumed_ms = (
+                    raw.offset,
+                    paused_until_ms,
+                    None,
+                )
                 out.append(Pause(tier_partition=tier_partition))
                 break
             partition.window.deliver([raw.offset])
-            partition.next, partition.resumed_ms = raw.offset + 1, None
+            partition.next_offset, partition.resumed_ms = raw.offset + 1, None
             if isinstance(delayed, RecordError):
-                out.append(self._dead(record, delayed))
+                out.append(self._dead_letter(record, delayed))
             elif delayed.due_ms - now_ms >= NEAR_S * 1000:
                 to_next_tier.append((record, delayed))
             else:
@@ -239,17 +247,17 @@ class DelayFlow:
         for tier_partition in drained:
             del self._partitions[tier_partition]
         for tier_partition, partition in self._partitions.items():
-            if partition.wakes_ms is not None and partition.wakes_ms <= now_ms:
+            if partition.paused_until_ms is not None and partition.paused_until_ms <= now_ms:
                 if self._has_capacity(partition, pending_moves=0):
-                    partition.wakes_ms, partition.resumed_ms = None, now_ms
-                    assert partition.next is not None
-                    out.append(Resume(tier_partition=tier_partition, offset=partition.next))
+                    partition.paused_until_ms, partition.resumed_ms = None, now_ms
+                    assert partition.next_offset is not None
+                    out.append(Resume(tier_partition=tier_partition, offset=partition.next_offset))
                 else:
-                    partition.wakes_ms = now_ms + CAPACITY_POLL_MS
+                    partition.paused_until_ms = now_ms + CAPACITY_POLL_MS
             elif partition.resumed_ms is not None and partition.resumed_ms + RESUME_REPEAT_MS <= now_ms:
                 partition.resumed_ms = now_ms  # no record has arrived since the resume, so repeat the seek
-                assert partition.next is not None
-                out.append(Resume(tier_partition=tier_partition, offset=partition.next))
+                assert partition.next_offset is not None
+                out.append(Resume(tier_partition=tier_partition, offset=partition.next_offset))
         return out
 
     def _fire(self, due: Sequence[_Waiting]) -> list[Instruction]:
@@ -288,7 +296,7 @@ class DelayFlow:
             self._complete(record)
 
     def is_wanted(self, record: MovingRecord) -> bool:
-        """Return whether to retry a move. If its partition was revoked, count the move as ended and return False."""
+        """Return whether to retry a failed move. If this node has lost its partition, the move is counted as ended."""
         if record.tier_partition in self._partitions:
             return True
         self._moving -= 1
@@ -318,21 +326,21 @@ class DelayFlow:
         try:
             self._routes.queue(delayed)
         except RecordError as error:
-            return [self._dead(record, error)]
+            return [self._dead_letter(record, error)]
         self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))
         return []
 
-    def _wakes_ms(
+    def _paused_until_ms(
         self, partition: _Partition, raw: TierRecord, delayed: Delayed | RecordError, pending_moves: int, now_ms: int
     ) -> int | None:
         """Return until when to pause the partition, or None to process the record now.
 
-        Clocks differ between nodes, so a record never waits for its tier beyond its due time.
+        The tier's wait counts from a time that another node's clock wrote, so it is cut short at the task's due time.
         """
         if partition.wait_s is not None and not isinstance(delayed, RecordError):
-            leaves = min(leaves_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)
-            if leaves > now_ms + MOVE_EARLY_MS:
-                return leaves
+            wait_ends_ms = min(leaves_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)
+            if wait_ends_ms > now_ms + MOVE_EARLY_MS:
+                return wait_ends_ms
         return None if self._has_capacity(partition, pending_moves) else now_ms + CAPACITY_POLL_MS
 
     def _has_capacity(self, partition: _Partition, pending_moves: int) -> bool:
@@ -370,7 +378,7 @@ class DelayFlow:
             by_topic.setdefault(topic, []).append(record)
         return [Move(topic=topic, records=group) for topic, group in by_topic.items()]
 
-    def _dead(self, record: MovingRecord, error: RecordError) -> Move:
+    def _dead_letter(self, record: MovingRecord, error: RecordError) -> Move:
         """Return the move of an unreadable record to the dead-letter topic."""
         self.counters["undecodable"] += 1
         topic, value = self._routes.dead(str(error), record.value)

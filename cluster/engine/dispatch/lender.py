@@ -1,16 +1,14 @@
-"""Offers this node's waiting tasks to other nodes, and tracks the loans. `borrower.py` is the other side.
+"""Lends this node's waiting tasks to nodes with free workers. `borrower.py` is the other side.
 
-A *loan* is a batch of tasks that the owner of a Kafka partition passes to a node with free workers. The owner sends
-`Offers`, a borrower sends an `Ask`, and the owner answers with a `Loan`. The borrower then reports with `Holding`
-(still working) and `Settle` (finished or returned). The *index* is a node's in-memory record of the unfinished tasks in
-the Kafka partitions that it owns.
+A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*, sorted into *queues* by handler,
+priority, tenant and so on. It sends `Offers` that say which queues have waiting tasks. A borrower sends an `Ask`, and
+this node answers with a `Loan`, a batch of tasks. The borrower then reports with `Holding` (still working) and `Settle`
+(finished, or returned unfinished). Any message may be lost.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome.
-
-A borrower claims every task before it starts it. So the owner may take a loan back whenever the borrower falls silent:
-the tasks are claimed again, and the ledger decides who runs them.
+The *ledger*, the state that Raft replicates, keeps a lent task from running twice. A borrower first *claims* the task's
+*key* (its ID) there, which gives it the sole right to run the task, and *marks* the key as executed afterwards. So this
+node may take a loan back whenever the borrower falls silent: the tasks must be claimed again, and the ledger decides
+who runs them.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 OFFER_INTERVAL_S = 0.005  # a task that this node can run is offered only after it has waited for one interval
 OFFER_INTERVAL_S_PER_QUEUE = 0.0001
-OFFERS_PER_HANDLER = 16  # per priority; further queues take turns
+OFFERS_PER_HANDLER = 16  # queues offered per handler and priority; further ones take turns
 OFFERS_BYTES_MAX = 32 << 10
 LOAN_TASKS_MAX = 500
 LOAN_BYTES = 64 << 10  # the approximate size limit of one loan
@@ -47,11 +45,18 @@ INLINE_BYTES_MAX = 96 << 10  # larger loans are read from Kafka, so that they do
 
 @dataclass(slots=True)
 class _OpenLoan:
-    """A loan. `keys` has the keys of its open records by offset, and `finished` those reported as finished."""
+    """A loan in progress.
+
+    Attributes:
+        origin: The queue and partition of its records.
+        keys: By offset, the keys of the tasks that the borrower still has.
+        confirmed_s: When the borrower last reported on the loan.
+        finished: By offset, the keys that the borrower has finished, until `Lender.settle` completes their records.
+    """
 
     origin: RecordOrigin
     keys: dict[int, int]
-    confirmed_s: float  # when the borrower was last heard from
+    confirmed_s: float
     finished: dict[int, int] = field(default_factory=dict)
 
 
@@ -65,8 +70,8 @@ class Lender:
         self._waiting_before: Collection[QueueId] = ()  # the queues that had tasks at the previous `offer`
         self._offered: set[QueueId] = set()
         # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
-        self._next_offer_s = self._repeat_s = self._settle_s = 0.0
-        self._has_unoffered = False
+        self._next_offer_s = self._next_repeat_s = self._next_settle_s = 0.0
+        self._has_unoffered = False  # whether a queue has waiting tasks that were not offered yet
 
     @property
     def next_offer_s(self) -> float | None:
@@ -90,8 +95,8 @@ class Lender:
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
-        peers, is_due = self._node.peers(), now >= self._repeat_s
-        waiting = self._waiting(rotate=is_due) if peers else {}
+        peers, is_repeat_due = self._node.peers(), now >= self._next_repeat_s
+        waiting = self._queues_to_offer(rotate=is_repeat_due) if peers else {}
         # A queue that has only just got tasks is left to this node, unless this node cannot run it.
         offers = {
             queue: tasks
@@ -100,9 +105,9 @@ class Lender:
         }
         self._waiting_before, self._has_unoffered = waiting, len(offers) < len(waiting)
         self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
-        if is_due:
-            self._repeat_s = now + STATUS_EVERY_S
-        if offers.keys() == self._offered and not (is_due and offers):
+        if is_repeat_due:
+            self._next_repeat_s = now + STATUS_EVERY_S
+        if offers.keys() == self._offered and not (is_repeat_due and offers):
             return []
         self._offered = set(offers)
         data = encode_message(Offers(list(offers.items())))
@@ -113,8 +118,9 @@ class Lender:
         if records is None or not keys:
             self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
             return Send(peer, encode_message(Loan(ask.number, remaining=0)))
+        # Move the queue behind the others of its handler and priority, so that those are offered first.
         origin, group = records.origin, self._index.queues[ask.queue.handler, ask.queue.priority]
-        group[ask.queue] = group.pop(ask.queue)  # move it to the back, so that other queues are offered first
+        group[ask.queue] = group.pop(ask.queue)
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self.keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
@@ -142,25 +148,25 @@ class Lender:
             )
 
     def settle(self, now: float) -> None:
-        """Complete finished tasks, and take back the loans of silent borrowers.
+        """Remove finished tasks from the index, and take back the loans of silent borrowers.
 
-        A finished task stays lent until the local replica shows its claim or its mark. Until then, another record with
-        the same key could start here without a claim.
+        A finished task stays lent until this node's replica of the ledger shows its claim or its mark. Otherwise
+        another record with the same key could start here without a claim.
         """
-        if now < self._settle_s:
+        if now < self._next_settle_s:
             return
-        self._settle_s = now + 2 * OFFER_INTERVAL_S
-        for name, open_loan in list(self._loans.items()):
+        self._next_settle_s = now + 2 * OFFER_INTERVAL_S
+        for loan_id, open_loan in list(self._loans.items()):
             is_silent = now - open_loan.confirmed_s > SILENCE_S
             if open_loan.finished:
-                unknown = () if is_silent else unrecorded(self._ledger, list(open_loan.finished.values()))
-                offsets = [offset for offset, key in open_loan.finished.items() if key not in unknown]
+                unrecorded_keys = () if is_silent else unrecorded(self._ledger, list(open_loan.finished.values()))
+                offsets = [offset for offset, key in open_loan.finished.items() if key not in unrecorded_keys]
                 self._uncount([open_loan.finished.pop(offset) for offset in offsets])
                 self._index.complete(open_loan.origin, offsets)
             if is_silent:
                 self._take_back(open_loan, open_loan.keys)
             if is_silent or not (open_loan.keys or open_loan.finished):
-                del self._loans[name]
+                del self._loans[loan_id]
 
     def keys_from(self, assignment: int) -> list[int]:
         """Return the lent keys that came from one assignment, which is one period of owning a partition."""
@@ -177,9 +183,13 @@ class Lender:
             if not self.keys[key]:
                 del self.keys[key]
 
-    def _waiting(self, *, rotate: bool) -> dict[QueueId, int]:
-        """Return the queues to offer. If there are too many, `rotate` lets those at the back have their turn."""
+    def _queues_to_offer(self, *, rotate: bool) -> dict[QueueId, int]:
+        """Return the queues to offer, with their numbers of waiting tasks.
+
+        One message cannot list all queues. `rotate` moves those that it lists to the back, so that others come next.
+        """
         found: dict[QueueId, int] = {}
+        # The index groups its queues by handler and priority. `UNREADABLE` has the records that are not tasks.
         groups, bytes_left = self._index.queues, OFFERS_BYTES_MAX
         for name, group in list(groups.items()):
             for queue in list(islice(group, OFFERS_PER_HANDLER)):

@@ -1,17 +1,18 @@
-"""Keeps tasks with an order key from being dispatched or lent before their turn.
+"""Keeps tasks that must run in order from being dispatched before their turn.
 
-An *order key* is a user's value whose tasks run one at a time, in submit order. A *key* is a task's integer ID. The
-*ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a node's leased membership) the right
-to run a key, and a *mark* records the key as *executed*: finished, with any outcome. The *index* is a node's in-memory
-record of the unfinished tasks in the Kafka partitions that it owns.
+Tasks that a user submits with the same *order key* run one at a time, in submit order. The list of their *keys* (task
+IDs) is called an *order*, and is stored in a table of the *ledger*, the state that Raft replicates. Only the *head* of
+an order, its first unfinished task, may start. The ledger also records which keys are *executed*, meaning finished.
 
-An *order* is the list of the tasks that share an order key. It is stored in the ledger (`tables/task_order.py`), and
-only its *head*, the first unfinished task, may start. A record that is taken from the index too early waits here,
-outside its queue, so it delays no other order. Only the head of each order is watched. When it is executed, the record
-of the next task goes back to the front of its queue.
+A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. `Ordering.take` takes records from
+the index and keeps those that are not heads. They wait here, outside their queue, so they delay no other order. `poll`
+watches the head of each order. When the head is executed, the next task's record goes back to the front of its queue.
 
-Ordered tasks are always claimed. A task is therefore marked only after every run of it has stopped, also on a node that
-was suspended, and its successor cannot overlap with it.
+A submit first adds its key to the order, and *confirms* it once Kafka has the record. An unconfirmed key may not start.
+If a record is here but its key stays unconfirmed, the submit may have died, so this module confirms the key itself.
+
+A successor cannot overlap with its predecessor, even on a node that was suspended. Ordered tasks always run under a
+claim in the ledger, and a claimed task is recorded as executed only after every run of it has stopped.
 """
 
 from __future__ import annotations
@@ -33,15 +34,15 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
-POLL_S = (0.002, 0.05)  # shortly after a change, and when nothing has happened for a while
+POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
 POLL_S_PER_ORDER = 2e-6
-POLL_S_PER_UNSTABLE_ORDER = 5e-5
-REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5
-CACHE_SHARE = 1 / 8  # of the body cache's budget; further bodies are read from Kafka when their turn comes
+POLL_S_PER_REREAD_ORDER = 5e-5
+REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5  # the interval between two passes over all waiting records
+CACHE_SHARE = 1 / 8  # of the index's cache budget; further values are read from Kafka when their turn comes
 
 
 class _BlockedRecord(NamedTuple):
-    """A record that waits for its turn. `order` identifies its order. `value` is empty if the body was dropped."""
+    """A record that waits for its turn. `order` is the ID of its order. `value` is empty if it is not cached."""
 
     order: int
     key: int
@@ -50,21 +51,25 @@ class _BlockedRecord(NamedTuple):
 
 
 class Ordering:
-    """The records that wait for their turn. They count as taken in the index, and the table's limit bounds them.
+    """The records that wait for their turn.
+
+    To the index, they are *taken*: unfinished, but not in a queue. Their number is bounded by the size limit of the
+    ledger's table. A record's *origin* is its queue and partition.
 
     Attributes:
-        cached_bytes: The size of their bodies.
+        cached_bytes: The total size of their values.
     """
 
     def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
         self._index, self._ledger, self._table = index, ledger, table
         self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}  # by offset, roughly oldest first
         self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key
-        self._orders: Counter[int] = Counter()  # the number of waiting records by order
-        self._heads: dict[int, int] = {}  # by order
-        self._unstable: set[int] = set()  # orders whose head can change without being executed; reread at each poll
-        # By order and key, since when a record has waited whose submit has not confirmed it in the table. A submit
-        # confirms its key once Kafka has the record, and only a confirmed key may start.
+        self._counts_by_order: Counter[int] = Counter()  # of waiting records
+        self._heads: dict[int, int] = {}  # by order, the key of its head; a poll checks whether that is executed
+        # Orders for which that check is not enough, because they have no confirmed head or the head's own record waits
+        # here. Each poll reads them from the table again.
+        self._reread_orders: set[int] = set()
+        # The waiting records whose keys are unconfirmed: by order and key, since when they have waited.
         self._unconfirmed: dict[tuple[int, int], float] = {}
         # Times of the last change, the next poll and the next review.
         self._changed_s = self._poll_s = self._review_s = 0.0
@@ -107,11 +112,11 @@ class Ordering:
             self._locations[key].remove((origin, offset))
             if not self._locations[key]:
                 del self._locations[key]
-            self._orders[order] -= 1
-            if not self._orders[order]:
-                del self._orders[order]
+            self._counts_by_order[order] -= 1
+            if not self._counts_by_order[order]:
+                del self._counts_by_order[order]
                 self._heads.pop(order, None)
-                self._unstable.discard(order)
+                self._reread_orders.discard(order)
         return removed
 
     def close(self, assignment: int) -> None:
@@ -128,11 +133,12 @@ class Ordering:
         """Return the records whose turn has come to the index, and complete those whose keys are executed."""
         if now < self._poll_s or not self._locations:
             return []
-        # The orders whose head has been executed.
-        moved = compress(self._heads, self._ledger.executed(list(self._heads.values())))
-        heads = [self._refresh_head(order) for order in {*moved, *self._unstable}]
+        # Find the new heads of the orders whose head has been executed, and return their records to the index.
+        advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
+        heads = [self._refresh_head(order) for order in {*advanced, *self._reread_orders}]
         for origin, records in self._remove_keys(heads).items():
             self._changed_s = now
+            # `give_back` lets the index read a value from Kafka again, and `restore` passes it the cached one.
             self._index.give_back(origin, [offset for offset, record in records.items() if not record.value])
             rows = sorted(
                 (offset, encode_key(record.key), record.value) for offset, record in records.items() if record.value
@@ -140,20 +146,20 @@ class Ordering:
             if rows:
                 self._index.restore(origin, RecordGroup(origin.queue, *zip(*rows, strict=True)), now)
         # Back off with the time since the last change, and poll less often the more orders there are.
-        self._poll_s = now + min(max(POLL_S[0], (now - self._changed_s) / 10), POLL_S[1]) + self._poll_cost_s()
+        self._poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
         return self._review(now) if now >= self._review_s else []
 
     def _poll_cost_s(self) -> float:
-        """Return the pause that is added between two polls for the watched orders."""
-        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_UNSTABLE_ORDER * len(self._unstable)
+        """Return the time to add to the poll interval, which grows with the work that a poll takes."""
+        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REREAD_ORDER * len(self._reread_orders)
 
     def _review(self, now: float) -> list[Propose]:
-        """Complete records that were cancelled or run elsewhere, and confirm the keys that their submit has not."""
+        """Complete records that were cancelled or run elsewhere, and confirm keys that have stayed unconfirmed."""
         self._review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
         keys = list(self._locations)
         for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(origin, list(records))
-        listed = cache(self._table.listed)
+        listed = cache(self._table.listed)  # it negates unconfirmed keys, so `in` finds only confirmed ones
         self._unconfirmed = {
             (order, key): since_s
             for (order, key), since_s in self._unconfirmed.items()
@@ -188,7 +194,7 @@ class Ordering:
             record = record._replace(value=b"")
         self._records.setdefault(origin, {})[offset] = record
         self._locations.setdefault(record.key, []).append((origin, offset))
-        self._orders[record.order] += 1
+        self._counts_by_order[record.order] += 1
         self.cached_bytes += len(record.value)
 
     def _remove_keys(self, keys: Iterable[int]) -> dict[RecordOrigin, dict[int, _BlockedRecord]]:
@@ -208,20 +214,20 @@ class Ordering:
         return max(0, listed[first]) if first < len(listed) else 0  # an unconfirmed key is negative
 
     def _refresh_head(self, order: int) -> int:
-        """Read an order's head from the table again and return it. An order without one becomes unstable."""
+        """Read an order's head from the table again and return it. If there is none, the next poll tries again."""
         head = self._heads[order] = self._head(self._table.listed(order))
         if head:
-            self._unstable.discard(order)
+            self._reread_orders.discard(order)
         else:
             del self._heads[order]
-            self._unstable.add(order)
+            self._reread_orders.add(order)
         return head
 
     def _start_watching(self, order: int, head: int) -> None:
         """Start to watch an order. One that is already watched is left alone, so that no change of its head is missed."""
-        if order in self._heads or order in self._unstable:
+        if order in self._heads or order in self._reread_orders:
             return
         if head and head not in self._locations:
             self._heads[order] = head
         else:
-            self._unstable.add(order)
+            self._reread_orders.add(order)

@@ -1,7 +1,12 @@
-"""One partition in the index (`index.py`): its unfinished offsets, the offset to commit, and its checkpoints.
+"""Tracks the unfinished tasks of one Kafka partition that this node owns, and decides what to commit.
 
-The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *checkpoint* is
-a list of a partition's unfinished offsets, stored in that partition so that its next owner need not scan it all.
+The node *scans* the partition from the committed offset to its end. Tasks finish in any order, so only the oldest
+unfinished offset can be committed. If one task waits for long, the next owner would have to scan everything after it
+again. To avoid that, the node regularly writes a *checkpoint*, a list of the unfinished offsets, into the partition.
+
+Kafka must also keep all finished records that follow an unfinished one. `finished_bytes` estimates their size from
+*samples*, which record how many bytes had been scanned up to some offsets. If that size grows too large, `sweep.py`
+copies the unfinished tasks to the end of the partition.
 """
 
 from __future__ import annotations
@@ -20,7 +25,7 @@ CHECKPOINT_EVERY_S = 2.0
 CHECKPOINT_BYTES_PER_S = 50_000  # large checkpoints are written less often
 CHECKPOINT_BYTES_PER_QUEUE = 100
 SAMPLE_BYTES_MIN = 64 << 10
-SAMPLES = 1000  # roughly, between the oldest unfinished record and the end of the log
+SAMPLES = 1000
 
 
 class Partition:
@@ -30,11 +35,11 @@ class Partition:
         open: All unfinished offsets below `position`.
         position: The offset after the last scanned record.
         end: The end of the log when the partition was opened.
-        is_leaving: Whether the partition is being handed over, so that nothing more of it is dispatched.
+        is_leaving: Whether the partition is being handed over to another node, so that no more of its tasks start.
         changes: Counts the scans and completions, so that an unchanged partition gets no new checkpoint.
-        copied_ms: By key, when a task was first stored, if it has been copied to the end of the log (`sweep.py`) and
-            the copy has not been scanned yet.
-        subqueues: The unfinished tasks by queue.
+        copied_ms: When the originals of copied tasks were stored, by Kafka key. An entry lasts until its copy is
+            scanned.
+        subqueues: The unfinished tasks by queue (handler, priority, tenant and so on).
         is_clean: Whether the previous owner handed over gracefully.
     """
 
@@ -42,12 +47,12 @@ class Partition:
         self.id, self.end, self.is_clean = opened.partition, opened.end, opened.is_clean
         self.subqueues: dict[QueueId, Subqueue] = {}
         self.open = BitMap64()
-        self.position = self._reported = opened.start
+        self.position = self._reported_offset = opened.start
         self.is_leaving = False
         self.copied_ms: dict[bytes, int] = {}
         self.changes = self._checkpointed_changes = 0
         # When a checkpoint is next considered, and the scan position when one was last considered.
-        self._checkpoint_s, self._earlier_position = now + CHECKPOINT_EVERY_S, opened.start
+        self._next_checkpoint_s, self._previous_interval_position = now + CHECKPOINT_EVERY_S, opened.start
         # Pairs of an offset and the number of bytes scanned before it.
         self._samples = deque([(opened.start, 0)])
         self._scanned_bytes = 0
@@ -61,6 +66,7 @@ class Partition:
         """Record that the log has been read up to `position`, which took `size` more bytes."""
         self.position = max(self.position, position)
         self._scanned_bytes += size
+        # Space the samples so that about `SAMPLES` of them cover the log from the oldest unfinished record on.
         step = max(SAMPLE_BYTES_MIN, (self._scanned_bytes - self._samples[0][1]) // SAMPLES)
         if self._scanned_bytes - self._samples[-1][1] >= step:
             self._samples.append((self.position, self._scanned_bytes))
@@ -78,30 +84,31 @@ class Partition:
         oldest, samples = self.oldest, self._samples
         self._trim_samples(oldest)
         # Interpolate between the two samples around `oldest` to get the bytes that were scanned before it.
-        (first, before), (stop, after) = samples[0], samples[1] if len(samples) > 1 else self._last_sample()
-        before += (after - before) * (oldest - first) // max(1, stop - first)
-        return max(0, self._scanned_bytes - before - self.live_bytes())
+        low_offset, low_bytes = samples[0]
+        high_offset, high_bytes = samples[1] if len(samples) > 1 else self._last_sample()
+        before_oldest = low_bytes + (high_bytes - low_bytes) * (oldest - low_offset) // max(1, high_offset - low_offset)
+        return max(0, self._scanned_bytes - before_oldest - self.live_bytes())
 
     def progress(self, now: float, *, is_last: bool = False) -> Progress | None:
         """Return what to commit, or None if nothing has changed.
 
         A checkpoint is included only if some task has stayed unfinished for a whole checkpoint interval. Otherwise the
-        committed offset is recent enough. `is_last` ends a handover, and always returns a result.
+        committed offset is recent enough. `is_last` asks for the final commit of a handover, which is never None.
         """
         oldest, checkpoint = self.oldest, None
         self._trim_samples(oldest)
-        if is_last or now >= self._checkpoint_s:
+        if is_last or now >= self._next_checkpoint_s:
             # A roaring bitmap takes two bytes per member or one bit per offset in its range, whichever is less.
             bitmap_bytes = min(2 * len(self.open), (self.position - oldest) // 8)
             size = bitmap_bytes + CHECKPOINT_BYTES_PER_QUEUE * len(self.subqueues)
-            if oldest < self._earlier_position and self.changes != self._checkpointed_changes:
+            if oldest < self._previous_interval_position and self.changes != self._checkpointed_changes:
                 checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
                 self._scanned_bytes += size
-            self._checkpoint_s = now + max(CHECKPOINT_EVERY_S, size / CHECKPOINT_BYTES_PER_S)
-            self._earlier_position = self.position
-        if oldest == self._reported and checkpoint is None and not is_last:
+            self._next_checkpoint_s = now + max(CHECKPOINT_EVERY_S, size / CHECKPOINT_BYTES_PER_S)
+            self._previous_interval_position = self.position
+        if oldest == self._reported_offset and checkpoint is None and not is_last:
             return None
-        self._reported = oldest
+        self._reported_offset = oldest
         return Progress(self.id, oldest, checkpoint, is_last)
 
     def _checkpoint(self) -> Checkpoint:

@@ -1,9 +1,11 @@
-"""One entry of the index (`index.py`): the unfinished tasks of one queue in one partition.
+"""The unfinished tasks of one queue in one Kafka partition.
 
-It has the offsets of all those tasks, and the cached bodies of the first ones.
+A *queue* is the tasks with the same handler, priority, tenant and similar properties. A node keeps a `Subqueue` for
+each queue in each partition that it owns, and the *dispatcher* takes the tasks to run from its head.
 
-The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *queue* is the
-tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant.
+A backlog can be much larger than memory. A subqueue therefore stores the offsets of all its tasks in compact bitmaps,
+but caches the *bodies* (Kafka keys and values) of only the first ones, in *chunks* of records that were read together.
+When the cached bodies run low, the caller reads the range `next_to_read` from Kafka again and passes it to `fill`.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ PREFETCH_BYTES = 4 << 20
 
 @dataclass(slots=True)
 class _Chunk:
-    """Cached records that were read together. Those before `taken` have been dispatched."""
+    """Cached records that were read together. The first `taken` of them have been dispatched."""
 
     group: RecordGroup
     stored_ms: int
@@ -36,6 +38,7 @@ class _Chunk:
     taken: int = 0
 
     def head(self) -> int:
+        """Return the first offset that is still waiting."""
         return self.group.offsets[self.taken]
 
     def waiting(self) -> Sequence[int]:
@@ -45,18 +48,20 @@ class _Chunk:
 class Subqueue:
     """One queue's part of a partition.
 
-    An open offset is either *waiting* or has been taken, which means that it is in flight here, lent to another node
-    or held back. A waiting offset is either cached or in `uncached`.
+    An unfinished task is either *waiting* in the queue, or *taken*: in progress here, passed to another node, or held
+    back. A taken task can be *given back*, and then waits again.
 
     Attributes:
+        origin: The queue and the partition.
+        open: The offsets of all unfinished tasks.
+        uncached: The offsets of the waiting tasks whose bodies are not cached.
+        cached: The number of waiting tasks whose bodies are cached.
         since_ms: When the oldest waiting task was stored, as far as that is known.
         read_ahead: How many bodies to keep cached ahead of the dispatcher. It is 0 until the queue is first chosen.
-        suspects: How many more tasks need a claim (the ledger's permission to run), because a dead owner of the
-            partition may have been running them.
+        suspects: How many of the next tasks the partition's previous owner may have been running when it died. They
+            need permission from the Raft group before they run.
         swept_below: The sweep, a background pass over long-waiting tasks, has seen the open offsets below this one.
         swept_s: When the subqueue was last swept.
-        open: The offsets of all unfinished tasks.
-        cached: The number of waiting tasks whose bodies are cached.
         record_bytes: The mean size of a record.
         used_s: When tasks were last taken or bodies last read.
     """
@@ -87,13 +92,16 @@ class Subqueue:
         return is_low or (bool(self._chunks) and self.uncached.min() < self._chunks[0].head())
 
     def stored_ms(self, value: bytes) -> int:
-        """Return the earliest time at which the task with this envelope can have entered the queue."""
+        """Return the earliest time at which the task with this record value can have entered the queue."""
         with suppress(RecordError):
             return max(self.since_ms, decode_envelope(value).submitted_ms)
         return self.since_ms
 
     def append(self, group: RecordGroup, offsets: BitMap64, size: int, stored_ms: int) -> None:
-        """Add newly scanned records, whose values take `size` bytes. They are cached unless earlier ones are not."""
+        """Add newly read records at the tail. `offsets` are those of `group`, and `size` is its size in bytes.
+
+        Their bodies are cached only if the bodies of all earlier waiting tasks are.
+        """
         if not self.waiting or stored_ms < self.since_ms:
             self.since_ms = stored_ms
         before = len(self.open)
@@ -102,12 +110,12 @@ class Subqueue:
         if self.uncached:
             self.uncached |= offsets
         else:
-            self._chunks.append(self._chunk(group, size, stored_ms))
+            self._chunks.append(self._new_chunk(group, size, stored_ms))
 
     def fill(self, group: RecordGroup, stored_ms: int) -> None:
         """Cache the bodies of records that were read again. All of them must be in `uncached`."""
         self.uncached -= BitMap64(group.offsets)
-        chunk = self._chunk(group, sum(map(len, group.values)), stored_ms)
+        chunk = self._new_chunk(group, sum(map(len, group.values)), stored_ms)
         self._chunks = deque(sorted([*self._chunks, chunk], key=_Chunk.head))
 
     def take(self, count: int, bytes_max: int) -> RecordGroup:
@@ -120,7 +128,7 @@ class Subqueue:
             if offsets and chunk.head() < offsets[-1]:
                 break  # chunks overlap after tasks were given back, and a batch must be in ascending order
             group, each_bytes = chunk.group, chunk.size // len(chunk.group.offsets)
-            fitting = max(not offsets, bytes_max // each_bytes)  # at least 1 while nothing has been taken
+            fitting = max(0 if offsets else 1, bytes_max // each_bytes)
             part = slice(chunk.taken, chunk.taken + min(count - len(offsets), fitting))
             offsets += group.offsets[part]
             keys += group.keys[part]
@@ -163,7 +171,7 @@ class Subqueue:
         wanted = list(islice(self.uncached, 2 * self.read_ahead))
         return wanted[0], wanted[-1] + 1
 
-    def _chunk(self, group: RecordGroup, size: int, stored_ms: int) -> _Chunk:
+    def _new_chunk(self, group: RecordGroup, size: int, stored_ms: int) -> _Chunk:
         """Create a chunk, and add it to the cache's counts."""
         size += CHUNK_OVERHEAD_BYTES + RECORD_OVERHEAD_BYTES * len(group.offsets)
         self.cached += len(group.offsets)

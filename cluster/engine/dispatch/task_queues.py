@@ -1,22 +1,25 @@
-"""The entry point of dispatching: decides which of a node's queued tasks start next, and which are lent or borrowed.
+"""The entry point of dispatching: decides which of a node's queued tasks start next.
 
-    Kafka -> Index -> Dispatcher -> Deliver -> (engine/life) -> complete -> Progress -> Kafka
+A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. There they are sorted into
+*queues*: tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant. When workers
+are free, the `Dispatcher` chooses a queue, and `TaskQueues` *delivers* its first tasks to the code that runs them. That
+code later *completes* each record, so that its offset may be committed, or *gives it back* to be dispatched again.
+
+    Kafka -> Index -> Dispatcher -> Deliver -> (the task runs) -> complete -> commit to Kafka
                |          ^
              Lender    Borrower
 
-Every record passes `_admit` before it is delivered or lent. That check against the ledger is what makes rescans,
-handovers, copies and loans safe: a finished key is completed, a busy key is held, and any other key that the ledger
-knows is claimed. Before that, `Ordering` holds back the tasks whose predecessors are unfinished.
+A node also *lends* waiting tasks to nodes with free workers, which *borrow* them. In the background, a *sweep*
+(`sweep.py`) removes cancelled and expired tasks from queues that do not move, and may copy records within the log.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome.
+The same task can therefore be in several records, and its record can be read by several nodes. What keeps it from
+running twice is the *ledger*, the state that Raft replicates. By *key* (task ID), the ledger records which tasks are
+*executed* (finished, with any outcome), and which a node has *claimed*, to get the sole right to run them. Before a
+record is delivered or lent, `_admit` looks up its key:
 
-The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *queue* is the
-tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant. An owner *lends* tasks
-to nodes with free workers, which *borrow* them. A record is *completed* when its offset may be committed, and *given
-back* when it is to be dispatched again. It is *held* while its key is blocked. A *sweep* is a background pass over
-long-waiting tasks.
+- If the task is executed, the record is completed without running.
+- If the task is running elsewhere or awaits an operator's decision, the record is *held* outside its queue.
+- Otherwise the record passes, together with the ledger's earlier claim on its key, if there is one.
 """
 
 from __future__ import annotations
@@ -56,10 +59,12 @@ from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim
 
-HANDLER_IN_FLIGHT_MAX = 20_000  # tasks of one handler that wait for a claim, a check or a mark
+HANDLER_IN_FLIGHT_MAX = (
+    20_000  # tasks of one handler that are delivered or requested, and not yet completed or given back
+)
 BATCH_BYTES = 4 << 20
 UNREADABLE_BATCH = 500
-REVIEW_S = 0.25  # between two passes over all queues
+REVIEW_S = 0.25  # between two reviews, which are passes over all queues (`_review`)
 REVIEW_S_PER_QUEUE = 0.0001
 
 
@@ -67,13 +72,13 @@ class TaskQueues:
     """Makes the dispatching decisions, without I/O.
 
     The caller carries out the instructions of one call before it makes the next. `now` is monotonic time in seconds,
-    and `wall_ms` is the wall clock.
+    and `wall_ms` is the wall clock. `slots` is the free capacity of this node's workers.
 
     Attributes:
-        summary: The counts of the last review. Any thread may read it.
-        tenants: The per-tenant limits, whose shares the caller negotiates.
+        summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
+        tenants: The per-tenant concurrency limits. The caller obtains this node's shares of them from the ledger.
         counters: Event counts by name.
-        open_offsets: See `Index.open_offsets`.
+        open_offsets: Returns the unfinished offsets of a handler and tenant.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
@@ -98,14 +103,16 @@ class TaskQueues:
 
     @property
     def is_handing_over(self) -> bool:
+        """Whether a partition is being passed on gracefully to another node."""
         return bool(self._upkeep.leaving)
 
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
+        # Each `woken` lists queues that may have become able to run, until `_wake` passes them to the dispatcher.
         return bool(self._dispatcher or self._index.woken or self._borrower.woken or self.tenants.woken)
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
-        """Return how long the next turn can wait if nothing happens."""
+        """Return how long the caller may sleep before it calls `turn` again, if no event arrives."""
         if may_dispatch and self._bytes_left > 0 and (self._index.woken or self.tenants.woken):
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
@@ -116,15 +123,16 @@ class TaskQueues:
     def handle_log_event(
         self, event: LogEvent, now: float, wall_ms: int, *, is_connected: bool = True
     ) -> list[Instruction]:
-        """Handle an event from the log. `is_connected` says whether the local replica of the ledger is current."""
+        """Handle an event from Kafka. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms = now, wall_ms
         match event:
             case Scanned():
                 self._index.add(event, now)
             case Fetched():
-                self._fetched(event, is_connected=is_connected)
+                self._handle_fetched(event, is_connected=is_connected)
             case Opened():
                 self._index.open(event, now)
+            # `assignment` numbers one period of owning a partition. `Revoke` stops its delivered tasks from starting.
             case Leaving(partition=(_, _, assignment)):
                 if (partition := self._index.partitions.get(assignment)) is not None:
                     partition.is_leaving = True
@@ -138,7 +146,7 @@ class TaskQueues:
                 self._out.append(Revoke((Source.INDEX, assignment)))
             case _:
                 assert_never(event)
-        return self._instructions()
+        return self._take_instructions()
 
     def receive(self, peer: str, data: bytes, now: float, wall_ms: int, *, may_lend: bool) -> list[Instruction]:
         """Handle a message from another node."""
@@ -152,7 +160,7 @@ class TaskQueues:
                 self._borrow(peer, message)
             case loans.Settle() | loans.Holding():
                 self._lender.receive(peer, message, now)
-        return self._instructions()
+        return self._take_instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
         """Start as many due tasks from a delay topic as the free slots allow. The others go to the task topic."""
@@ -163,25 +171,25 @@ class TaskQueues:
             self._out.append(TierResult(records.origin, records.offsets[count:], is_finished=False))
         if count:
             self._start(records.only(range(min(count, len(records.offsets)))))
-        return self._instructions()
+        return self._take_instructions()
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are finished."""
-        self._count(origin.queue, -len(offsets))
+        self._count_in_flight(origin.queue, -len(offsets))
         self._settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
             self._ordering.hurry(self._now)
-        return self._instructions()
+        return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are to be dispatched again."""
-        self._count(origin.queue, -len(offsets))
+        self._count_in_flight(origin.queue, -len(offsets))
         self.counters["parked_again"] += len(offsets)
         self._settle(origin, offsets, is_finished=False)
-        return self._instructions()
+        return self._take_instructions()
 
     def copied(self, copy: Copy, positions: Sequence[int]) -> None:
-        """Record that all replicas have the copies at these positions."""
+        """Remove the originals of the records at these positions in `copy`. All Kafka replicas have their copies."""
         offsets = {copy.offsets[at] for at in positions}
         self._sweep.copies_in_flight -= len(positions)
         self._index.remove(copy.origin, list(offsets))
@@ -210,12 +218,12 @@ class TaskQueues:
         # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
         if (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
-        return self._instructions()
+        return self._take_instructions()
 
     def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
         """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms, out = now, wall_ms, self._out
-        # Loans do not outlive the session in which they were borrowed.
+        # A session is a node's leased membership in the ledger. Borrowed tasks do not outlive it.
         if self._session != (session := self._ledger.session):
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
@@ -228,7 +236,7 @@ class TaskQueues:
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
         for ask in self._borrower.expire(now):
-            self._count(ask.queue, -ask.tasks)
+            self._count_in_flight(ask.queue, -ask.tasks)
         self._lender.settle(now)
         if now >= self._review_s:
             self._review(is_connected=is_connected)
@@ -236,7 +244,7 @@ class TaskQueues:
         out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
         out += self._borrower.report(now)
         out += self._lender.offer(now, may_lend=is_connected)
-        return self._instructions()
+        return self._take_instructions()
 
     def _refresh_rules(self) -> None:
         if self._node.rules is not self._rules:
@@ -265,19 +273,20 @@ class TaskQueues:
         return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
 
     def _is_restricted(self, queue: QueueId) -> bool:
-        """Return whether the queue is ordered or has a tenant limit.
+        """Return whether the queue's tasks must run in order, or count toward a tenant's limit.
 
-        Other tasks then wait for its runs to end. So its tasks are claimed, which stops their runs if the lease ends.
+        Other tasks then wait for these to end. They are therefore always claimed, because a claimed run is stopped if
+        its node loses its lease, and so cannot overlap with the task that starts in its place.
         """
         return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
 
     def _take(self, slots: Slots, queue: QueueId, count: int) -> int:
         """Start or ask for up to `count` tasks of a queue. Return how many, or 0 if the queue has none for now."""
-        total = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0  # the tenant's concurrency limit, or 0
-        if total:
+        tenant_limit = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
+        if tenant_limit:
             handler_kind = queue.handler, queue.kind
             was_awaited = handler_kind in self.tenants.awaited(self._now)
-            if not (count := min(count, self.tenants.room(queue, total, self._now))):
+            if not (count := min(count, self.tenants.room(queue, tenant_limit, self._now))):
                 # If `room` has just asked for a share of the limit, keep a slot free until it is granted.
                 if not was_awaited and handler_kind in self.tenants.awaited(self._now):
                     slots.reserve(queue.handler, queue.kind, 1)
@@ -290,14 +299,15 @@ class TaskQueues:
             return taken
         if (request := self._borrower.ask(queue, count, self._now)) is not None:
             taken, message = request
-            self._count(queue, taken)
+            self._count_in_flight(queue, taken)
             self._out.append(message)
-        elif total:
+        elif tenant_limit:
             self.tenants.exhausted(queue)
         return taken
 
     def _take_local(self, queue: QueueId, count: int) -> int:
         """Start up to `count` tasks from this node's own partitions, and return how many."""
+        # Tasks with and without an expiry time are in separate queues. Take from the one with the older tasks.
         oldest = self._index.oldest_variant(queue)
         records = self._ordering.take(oldest, count, min(BATCH_BYTES, self._bytes_left), self._now, self._wall_ms)
         if records is None:
@@ -315,7 +325,7 @@ class TaskQueues:
         if records.offsets:
             if self._is_restricted(queue):
                 records = records._replace(must_claim=True)
-            self._count(queue, len(records.offsets))
+            self._count_in_flight(queue, len(records.offsets))
             self._out.append(Deliver(records, claims))
         return len(records.offsets)
 
@@ -324,24 +334,28 @@ class TaskQueues:
         origin, keys = records.origin, keys_or_zeros(records.keys)
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
         executed = self._ledger.executed(keys)  # second, because a claim disappears when its key is executed
-        busy = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
+        to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
         # A lent key neither starts nor is lent again, and a key in flight here is not lent.
         if is_lending or self._lender.keys:
-            busy |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
+            to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
         if self._sweep.copied_busy:  # a sweep's copy of a task that is still in flight waits for that task
-            busy.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
-        if busy or any(executed):
+            to_hold.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
+        if to_hold or any(executed):
             rows = list(zip(keys, records.offsets, executed, strict=True))
             self._settle(origin, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
-            self._hold(origin, [(key, offset) for key, offset, is_executed in rows if key in busy and not is_executed])
-            positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in busy]
+            self._hold(
+                origin, [(key, offset) for key, offset, is_executed in rows if key in to_hold and not is_executed]
+            )
+            positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in to_hold]
             records, keys = records.only(positions), [keys[at] for at in positions]
         if (
             records.suspect_below
             and origin.source is Source.INDEX
             and (subqueue := self._index.subqueue(origin)) is not None
         ):
-            subqueue.suspects -= len(keys)  # only the first tasks after an owner's death need a precautionary claim
+            # The partition's previous owner died, and may have been running the first tasks of each queue. These
+            # *suspects* must be claimed, so count down how many are left.
+            subqueue.suspects -= len(keys)
         return records, keys, claims
 
     def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
@@ -354,7 +368,7 @@ class TaskQueues:
             self._held.add(origin, key, offset)
 
     def _settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
-        """Report finished or returned records to their source: the index, the lender or a delay tier."""
+        """Report finished or returned records to their source: the index, the lending node or a delay topic."""
         if not offsets:
             return
         match origin.source:
@@ -388,16 +402,16 @@ class TaskQueues:
             stored_s=stored_s,
         )
         if ask is not None:
-            self._count(ask.queue, -ask.tasks)
+            self._count_in_flight(ask.queue, -ask.tasks)
         if ask is None or not self._may_run(ask.queue):
             self._settle(origin, loan.offsets, is_finished=False)
         elif loan.values:
             self.counters["borrowed"] += self._start(records)
         elif loan.offsets:
-            self._count(ask.queue, len(loan.offsets))
+            self._count_in_flight(ask.queue, len(loan.offsets))
             self._out.append(self._rereads.for_loan(records))
 
-    def _fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
+    def _handle_fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
         """Pass records that were read again to whatever asked for them: a body cache, a sweep or a loan."""
         match purpose := self._rereads.answered(fetched, self._now):
             case Subqueue():
@@ -407,13 +421,14 @@ class TaskQueues:
             case Partition():
                 for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
                     if isinstance(instruction, Discard):
-                        self._count(instruction.records.origin.queue, len(instruction.records.offsets))
+                        self._count_in_flight(instruction.records.origin.queue, len(instruction.records.offsets))
                     self._out.append(instruction)
             case _:
                 self._start_borrowed(purpose.records, fetched)
 
     def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:
-        """Start the tasks of a loan whose bodies were read. An offset may hold another record after a broker failover."""
+        """Start the tasks of a loan whose bodies were read from Kafka, and return those that were not found."""
+        # Match the key too, because an offset may hold another record after a broker failover.
         groups = (group for group in fetched.groups if group.queue == records.origin.queue)
         found = {
             (offset, key): value
@@ -422,12 +437,12 @@ class TaskQueues:
         }
         values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
         missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
-        self._count(records.origin.queue, -len(values))
+        self._count_in_flight(records.origin.queue, -len(values))
         self._settle(records.origin, missing, is_finished=False)
         if positions := [at for at, value in enumerate(values) if value]:
             self.counters["borrowed"] += self._start(records._replace(values=values).only(positions))
 
-    def _count(self, queue: QueueId, change: int) -> None:
+    def _count_in_flight(self, queue: QueueId, change: int) -> None:
         """Adjust the number of tasks in flight for the queue's handler and tenant."""
         self._in_flight[queue.handler] += change
         if not self._in_flight[queue.handler]:
@@ -438,6 +453,6 @@ class TaskQueues:
     def _is_busy(self, key: int) -> bool:
         return key in self._node.in_flight or key in self._lender.keys
 
-    def _instructions(self) -> list[Instruction]:
+    def _take_instructions(self) -> list[Instruction]:
         out, self._out = self._out, []
         return out

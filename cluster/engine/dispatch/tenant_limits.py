@@ -1,12 +1,18 @@
-"""Per-tenant concurrency limits, as the dispatcher of one node applies them.
+"""Applies per-tenant concurrency limits on one node.
 
-The *ledger* is the state that Raft replicates to every node. For each node, it records the *share* of a limit that the
-node has (`held`) and its demand (`wanted`). A *queue* is the tasks with the same handler, kind (a named subset of the
-handler's tasks), priority and tenant.
+An operator can limit how many tasks of a handler each tenant runs concurrently in the whole cluster. A handler and one
+of its tenants are the *subject* of such a limit. A subject's tasks are in one or more *queues*.
 
-A *subject* is a handler and one of its tenants. Its limit is a total that all nodes share through the ledger
-(`fair_shares.py`), and a node holds a part only while it has tasks of that subject. The ledger takes a bounded number
-of such totals, so a node works on `SUBJECTS_MAX` subjects at a time. If there are more, they take turns.
+The nodes divide each limit among themselves through the *ledger*, the state that Raft replicates. For each node, the
+ledger records a `Share`: how much of the limit the node has (`held`), and how much it could use (`wanted`). A node
+keeps a share only while it has tasks of the subject.
+
+The *dispatcher*, which picks the tasks to start, calls `room` to learn how many tasks of a queue may start, and `count`
+when tasks start or end. Another thread regularly calls `allot`, which updates the local limits from the ledger and
+returns the shares to request next.
+
+The ledger stores a bounded number of limits, so a node works on at most `SUBJECTS_MAX` subjects at a time. If there are
+more, they take turns.
 """
 
 from __future__ import annotations
@@ -21,8 +27,8 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share
 
 SUBJECTS_MAX = 300
-ROWS_MAX = 300  # per request
-NEW_MAX = 50  # new subjects per request
+REQUEST_SUBJECTS_MAX = 300  # in one request to the ledger
+REQUEST_NEW_SUBJECTS_MAX = 50  # the same, for subjects of which this node has no share yet
 AWAIT_S = 0.2  # how long a worker slot is kept free for a share that was just requested
 TURN_S = 2.0  # a subject yields after this long if others are waiting, or if the dispatcher has not used it
 
@@ -33,30 +39,38 @@ def subject_of(queue: QueueId) -> str:
 
 
 class TenantShares(NamedTuple):
-    """By subject, the cluster-wide limit (`totals`) and the share to request from the ledger (`asked`)."""
+    """By subject, the cluster-wide limit (`totals`) and the share to request from the ledger (`requests`)."""
 
     totals: Mapping[str, int]
-    asked: Mapping[str, ShareRequest]
+    requests: Mapping[str, ShareRequest]
 
     def next_request(
-        self, mine: Callable[[str], Share], others: Callable[[str], Mapping[int, Share]]
+        self, own_share: Callable[[str], Share], other_shares: Callable[[str], Mapping[int, Share]]
     ) -> dict[str, ShareRequest]:
-        """Return the subjects of the next request: shares to return, or else changed shares, or else new subjects.
+        """Return the part of `requests` to send to the ledger next.
 
-        New subjects are requested a few at a time, because the ledger refuses a request as a whole. A request for more
-        of a limit that is fully held is left out. It would be repeated, ahead of all new subjects, until a task ends.
+        Shares that shrink go first. If there are none, the other changes to existing shares are sent, and after those
+        the new subjects. New subjects are sent a few at a time, because the ledger refuses a request as a whole.
+
+        `own_share` returns this node's share of a subject in the ledger, and `other_shares` those of the other nodes.
         """
 
         def is_change(name: str, request: ShareRequest) -> bool:
-            held, wanted = mine(name)
+            held, wanted = own_share(name)
             if request.wanted != wanted or request.hold < held:
                 return True
-            return request.hold > held and held + sum(share.held for share in others(name).values()) < self.totals[name]
+            # Ask for more only if part of the limit is free. Otherwise the request would be repeated until a task ends,
+            # and would keep all new subjects waiting.
+            return (
+                request.hold > held
+                and held + sum(share.held for share in other_shares(name).values()) < self.totals[name]
+            )
 
-        changed = [name for name, request in self.asked.items() if is_change(name, request)]
-        returned = [name for name in changed if self.asked[name].hold < mine(name).held]
-        existing = [name for name in changed if any(mine(name))]  # the ledger has a share or a demand of this node
-        return {name: self.asked[name] for name in returned[:ROWS_MAX] or existing[:ROWS_MAX] or changed[:NEW_MAX]}
+        changed = [name for name, request in self.requests.items() if is_change(name, request)]
+        shrinking = [name for name in changed if self.requests[name].hold < own_share(name).held]
+        existing = [name for name in changed if any(own_share(name))]  # the ledger has a share or a demand of this node
+        chosen = (shrinking or existing)[:REQUEST_SUBJECTS_MAX] or changed[:REQUEST_NEW_SUBJECTS_MAX]
+        return {name: self.requests[name] for name in chosen}
 
 
 @dataclass(slots=True)
@@ -67,7 +81,7 @@ class _Subject:
         total: The cluster-wide limit.
         since_s: When its turn started.
         used_s: When the dispatcher last asked for it, or its share last grew.
-        limit: This node's part of `total`.
+        limit: How many of its tasks this node may run concurrently.
         is_blocked: Whether the limit has held a queue back.
         queues: Its queues that have tasks.
     """
@@ -93,40 +107,45 @@ class TenantLimits:
         self.has_news = False
         self._running: Counter[str] = Counter()
         self._subjects: dict[str, _Subject] = {}
-        self._overflow: dict[QueueId, int] = {}  # queues whose subjects wait for a turn, with their totals
-        self._awaited: dict[tuple[str, str], tuple[_Subject, float]] = {}  # by handler and kind, with a deadline
+        self._awaiting_turn: dict[QueueId, int] = {}  # queues beyond `SUBJECTS_MAX`, with their cluster-wide limits
+        # By handler and kind (a named subset of its tasks): a subject without a share, and until when to keep a slot.
+        self._awaiting_share: dict[tuple[str, str], tuple[_Subject, float]] = {}
 
     def room(self, queue: QueueId, total: int, now: float) -> int:
-        """Return how many tasks of a queue may start. If none may, the queue appears in `woken` when that changes."""
+        """Return how many tasks of a queue may start, given its tenant's cluster-wide limit, `total`.
+
+        If none may, the queue appears in `woken` when that changes.
+        """
         name = subject_of(queue)
         subject = self._subjects.get(name)
         if subject is None and len(self._subjects) < SUBJECTS_MAX:
             subject = self._subjects[name] = _Subject(total, now, now)
-        if subject is None or (self._overflow and now - subject.since_s > TURN_S):
+        # Wait for a turn if there are too many subjects, or if this one has had its turn and others are waiting.
+        if subject is None or (self._awaiting_turn and now - subject.since_s > TURN_S):
             self.exhausted(queue)
-            self._overflow[queue] = total
+            self._awaiting_turn[queue] = total
             return 0
         if queue not in subject.queues:
             self.has_news = True
             if not subject.limit:
-                self._awaited.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
+                self._awaiting_share.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
         subject.total, subject.used_s, subject.queues[queue] = total, now, None
         room = min(subject.limit, total) - self._running[name]
         subject.is_blocked = room <= 0
         return max(0, room)
 
     def awaited(self, now: float) -> Collection[tuple[str, str]]:
-        """Return the handlers and kinds for which to keep a slot free, because a part of a limit has just been asked for.
+        """Return the handlers and kinds for which to keep a worker slot free, because a share was just requested.
 
-        Otherwise another handler's long tasks would take every slot, and the unused part would be given back each time.
+        Otherwise another handler's long tasks would take every slot, and the unused share would be returned each time.
         """
-        if self._awaited:
-            self._awaited = {
+        if self._awaiting_share:
+            self._awaiting_share = {
                 handler_kind: (subject, deadline)
-                for handler_kind, (subject, deadline) in self._awaited.items()
+                for handler_kind, (subject, deadline) in self._awaiting_share.items()
                 if not subject.limit and now < deadline
             }
-        return self._awaited.keys()
+        return self._awaiting_share.keys()
 
     def exhausted(self, queue: QueueId) -> None:
         """Record that a queue has no more tasks."""
@@ -149,46 +168,51 @@ class TenantLimits:
         """Wake every queue that was held back, because the limits have changed."""
         for subject in self._subjects.values():
             self._wake(subject)
-        self.woken |= dict.fromkeys(self._overflow)
-        self._overflow = {}
+        self.woken |= dict.fromkeys(self._awaiting_turn)
+        self._awaiting_turn = {}
 
     def allot(
         self,
         session: int,
-        mine: Callable[[str], Share],
-        held: Collection[str],
-        others: Callable[[str], Mapping[int, Share]],
-        turn: int,
+        own_share: Callable[[str], Share],
+        held_subjects: Collection[str],
+        other_shares: Callable[[str], Mapping[int, Share]],
+        rotation: int,
         now: float,
     ) -> TenantShares:
-        """Set this node's part of each limit, and return what to request from the ledger.
+        """Update this node's limit for each subject, and return what to request from the ledger.
 
-        `held` are the subjects of which this node has a share. `mine` and `others` return the shares of a subject in
-        the ledger, `session` identifies this node there, and `turn` rotates the remainder of a limit among the nodes.
+        Args:
+            session: The number that identifies this node in the ledger.
+            own_share: Returns this node's share of a subject.
+            held_subjects: The subjects of which this node has a share.
+            other_shares: Returns the other nodes' shares of a subject, by session.
+            rotation: A slowly increasing counter. It decides which nodes get the remainder of an uneven division.
+            now: The monotonic time.
         """
         for name, subject in list(self._subjects.items()):
             if not subject.is_blocked and now - subject.used_s > TURN_S:
-                subject.queues.clear()  # they are with the dispatcher, which has no free slots for them
+                subject.queues.clear()  # the dispatcher has not asked for them, because it has no free slots
             if not subject.queues and name not in self._running:
                 del self._subjects[name]
         # Give the free turns to waiting queues.
-        for queue in list(self._overflow)[: SUBJECTS_MAX - len(self._subjects)]:
-            subject = self._subjects.setdefault(subject_of(queue), _Subject(self._overflow.pop(queue), now, now))
+        for queue in list(self._awaiting_turn)[: SUBJECTS_MAX - len(self._subjects)]:
+            subject = self._subjects.setdefault(subject_of(queue), _Subject(self._awaiting_turn.pop(queue), now, now))
             self.woken[queue] = subject.queues[queue] = None
-        # A share is returned, unless the loop finds that its subject is still active.
-        totals, asked = dict.fromkeys(held, 0), dict.fromkeys(held, ShareRequest(0, 0, 0))
+        # Start by requesting 0 of every share. The loop overwrites this for the subjects that are still active.
+        totals, requests = dict.fromkeys(held_subjects, 0), dict.fromkeys(held_subjects, ShareRequest(0, 0, 0))
         for name, subject in self._subjects.items():
-            used = LocalUsage(subject.total if subject.queues else 0, self._running[name], subject.limit)
+            usage = LocalUsage(subject.total if subject.queues else 0, self._running[name], subject.limit)
             totals[name] = subject.total
-            asked[name] = plan_share(subject.total, session, mine(name), others(name), used, turn)
-            if asked[name].limit > subject.limit:
+            requests[name] = plan_share(subject.total, session, own_share(name), other_shares(name), usage, rotation)
+            if requests[name].limit > subject.limit:
                 subject.used_s = now
                 self._wake(subject)
-            subject.limit = asked[name].limit
-        return TenantShares(totals, asked)
+            subject.limit = requests[name].limit
+        return TenantShares(totals, requests)
 
     def stop(self) -> TenantShares:
-        """Start nothing more until the next `allot`, because the node's lease is about to end."""
+        """Start nothing more until the next `allot`, because the node's lease on its shares is about to end."""
         for subject in self._subjects.values():
             subject.limit = 0
         return TenantShares({}, {})

@@ -5,8 +5,8 @@ Versions 3 and 4 add a map of *options*. Nearly all records have no options and 
 shorter. Version 1, which has no kind, is still read. `arguments` stays encoded as a msgpack bin, so a node passes it to
 a worker without decoding user data.
 
-A node preserves options that it does not know. An option that a node must not ignore is a *duty*. It makes the record
-version 4, which older nodes refuse.
+A node preserves options that it does not know. An option that a node must not ignore is a *duty*; the only one is the
+expiry time. A record with a duty is written as version 4, which older nodes refuse instead of running it too late.
 
 The record's Kafka key is the task's *key*, its integer ID.
 """
@@ -33,26 +33,30 @@ VERSION_WITHOUT_KIND = 1
 HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
 HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
 HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
-RETRY_OF = "retry_of"  # option: the key of the dead task that this task retries
-CLAIMED = "claimed"  # option: the task may have started elsewhere, so a node must get exclusive rights to run it
-EXPIRES = "expires_ms"  # option and duty: the wall-clock time from which no run may start
-GUARANTEE = "guarantee"  # option: the guarantee that the submit requested, if it differs from the handler's
-ASKED = "asked"  # option of a renamed task that keeps its old guarantee: the one that its submit requested, or ""
-TENANT = "tenant"  # option: the digest of the tenant ID, wherever the record has no header that names its queue
-ORDER = "order"  # option: the digest of the order key, a positive integer; tasks that share one run in order
-FAILURES = "failures"  # option of a retry: the number of failed attempts per retry rule
-TRACE = "trace"  # option: the `traceparent` of the span that submitted it
-METADATA = "metadata"  # option: `NewTask.metadata`
+
+# The names of the options.
+RETRY_OF = "retry_of"  # the key of the dead task that this task retries
+CLAIMED = "claimed"  # the task may have started elsewhere, so a node must get exclusive rights to run it
+EXPIRES = "expires_ms"  # the wall-clock time from which no run may start
+GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differs from the handler's
+# When a handler is renamed and its task keeps the old guarantee, `ASKED` has the one that the submit requested, or "".
+ASKED = "asked"
+TENANT = "tenant"  # the digest of the tenant ID, unless a header before the envelope has it (`log_record.py`)
+ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
+FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
+TRACE = "trace"  # the `traceparent` of the span that submitted it
+METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
+# The time zones of the arguments. Encoding moves them out of `arguments` for the sake of older nodes, and decoding puts
+# them back, so an `Envelope` never has this option.
+ZONES = "zones"
+
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
-ZONES = "zones"  # option in the encoded record only: the arguments' time zones, kept apart for older nodes
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
 KIND_CHARACTERS_MAX = 100  # each kind is measured separately, so kinds must be names rather than data
 _KEY = struct.Struct(">Q")
-# `decode_columns` joins many records into one msgpack array, with a random separator before each. The three bytes of a
-# record's head parse as three small integers, so each record is five elements: the separator, the head and the fields.
-_ARRAY = struct.Struct(">BI")  # the header of a msgpack array: the type byte 0xDD and the length
-_FENCE = b"\xcf" + _KEY.pack(SEPARATOR)  # the separator as a msgpack uint64
-_BEFORE_EACH = tuple(enumerate([SEPARATOR, *HEAD]))  # the position and value of the four elements before the fields
+_ARRAY_HEADER = struct.Struct(">BI")  # of a msgpack array: the type byte 0xDD and the length
+_PACKED_SEPARATOR = b"\xcf" + _KEY.pack(SEPARATOR)  # a random number, as a msgpack uint64
+_LEADING_ELEMENTS = tuple(enumerate([SEPARATOR, *HEAD]))  # see `decode_columns`
 KEY_MAX = 2**63 - 1
 _TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # W3C format
 
@@ -204,13 +208,17 @@ def decode_columns(values: Sequence[bytes | None]) -> Columns | None:
 
     The caller must then decode them individually.
     """
+    # Join the records into one msgpack array, with a separator before each, and unpack it in one call. The three bytes
+    # of a record's head parse as three small integers. Each record therefore yields five elements: the separator, those
+    # three integers, and the array of its fields. The first four must equal `_LEADING_ELEMENTS`.
     count = len(values)
     try:
-        fields = msgpack.unpackb(_FENCE.join([_ARRAY.pack(0xDD, 5 * count), *values]), use_list=False)  # type: ignore[list-item]
+        joined = _PACKED_SEPARATOR.join([_ARRAY_HEADER.pack(0xDD, 5 * count), *values])  # type: ignore[list-item]
+        fields = msgpack.unpackb(joined, use_list=False)
         handlers, kinds, arguments, afters, submitted_ms = zip(*fields[4::5], strict=True)
     except Exception:  # `decode_envelope` will identify the damaged record
         return None
-    if any(fields[at::5].count(value) != count for at, value in _BEFORE_EACH):
+    if any(fields[at::5].count(value) != count for at, value in _LEADING_ELEMENTS):
         return None  # a record has another version, or does not end where the next separator starts
     if any(afters):
         return None  # retries are decoded individually
