@@ -59,7 +59,7 @@ class MemoryDead:
         if chosen.outcome not in ("", *FINAL_FAILURES):
             raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
         search = DeadSearch(
-            chosen=chosen,
+            query=chosen,
             limit=len(self._records),
             outcome_of=lambda key: self._ledger.outcome(key) or "",
             is_settled=lambda key, _: key in self._settled,

@@ -10,7 +10,13 @@ import pytest
 
 from quorate.cluster.engine.life.events import ClaimAnswered, DoubtAnswered, FailAnswered, MarkAnswered, ReleaseAnswered
 from quorate.cluster.engine.life.instructions import Claim, Doubt, Fail, MarkClaimed, MarkUnclaimed, Release
-from quorate.cluster.engine.life.ledger_calls import AGAIN_S, CALL_KEYS_MAX, GATHER_S, UNAWAITED_GATHER_S, LedgerCalls
+from quorate.cluster.engine.life.ledger_calls import (
+    CALL_KEYS_MAX,
+    GATHER_S,
+    REPEAT_AFTER_S,
+    UNAWAITED_GATHER_S,
+    LedgerCalls,
+)
 from quorate.consensus import Claim as Entry
 from quorate.consensus import ClaimKind, ConsensusError, Decision, ExecuteAnswer, NoQuorum, OutcomeUnknown, operations
 from quorate.consensus.operations import Operation
@@ -159,7 +165,7 @@ def test_an_unknown_outcome_is_repeated_under_its_id_and_gives_the_first_answer(
     harness.fake_ledger.lose("call-7")
     assert harness.calls.events(harness.now) == []
     assert harness.send() == []
-    harness.now += AGAIN_S
+    harness.now += REPEAT_AFTER_S
     assert harness.send() == ["repeat call-7"]
     [event] = harness.answer()
     assert event.answers[0].kind is ClaimKind.GO
@@ -172,8 +178,8 @@ def test_a_refusal_or_a_forgotten_id_leads_to_a_new_call(error: ConsensusError) 
     harness.fake_ledger.refuse(error)
     assert harness.calls.events(harness.now) == []
     assert harness.send() == []
-    assert harness.calls.wait_s(harness.now, 1.0) == pytest.approx(AGAIN_S)
-    harness.now += AGAIN_S
+    assert harness.calls.wait_s(harness.now, 1.0) == pytest.approx(REPEAT_AFTER_S)
+    harness.now += REPEAT_AFTER_S
     assert harness.send() == ["claim"]
     assert harness.calls.repeats == 1
 

@@ -356,7 +356,7 @@ def test_a_task_runs_again_after_one_node_death_and_becomes_a_suspect_after_two(
 
 
 def test_attempts_that_were_released_are_not_node_deaths() -> None:
-    after_one_death = Flow(record(terms=LEAST)._replace(released=3))
+    after_one_death = Flow(record(terms=LEAST)._replace(last_harmless_attempt=3))
     assert after_one_death.handle(claimed(ClaimKind.RECOVER, 5)) == [run(5)]
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from quorate.cluster.engine.life.ledger_calls import CallKind
+from quorate.cluster.engine.life.ledger_calls import Operation
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import ClaimKind
 
@@ -90,15 +90,15 @@ def _offered(marked: Marked, _executor: Any, tasks: Any) -> bool:
     return any(task.key == marked.key for task in tasks)
 
 
-def _answered(*kinds: CallKind) -> Concerns:
+def _answered(*operations: Operation) -> Concerns:
     def concerns(marked: Marked, _calls: Any, call: Any, _answers: Any) -> bool:
-        return call.queue[0] in kinds and marked.key in set(call.keys())
+        return call.call_type.operation in operations and marked.key in set(call.keys())
 
     return concerns
 
 
 def _recovered(marked: Marked, calls: Any, call: Any, answers: Any) -> bool:
-    if not _answered(CallKind.CLAIM)(marked, calls, call, answers):
+    if not _answered(Operation.CLAIM)(marked, calls, call, answers):
         return False
     return bool(answers[call.keys().index(marked.key)].kind is ClaimKind.RECOVER)
 
@@ -146,17 +146,17 @@ HOOKS: Final = {
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
     "delivered": Hook(target="quorate.cluster.engine.life.record_sorter:RecordSorter.events", concerns=_delivered),
     "before-claim": Hook(target="quorate.consensus.key_calls:KeyCalls.claim_future", concerns=_of_pairs),
-    "after-claim": Hook(target=ANSWER, concerns=_answered(CallKind.CLAIM)),
+    "after-claim": Hook(target=ANSWER, concerns=_answered(Operation.CLAIM)),
     "before-run": Hook(target="quorate.executor.executor:Executor.offer", concerns=_offered),
     "after-outcome": Hook(target=STORE, concerns=_stored("results")),
     "after-result": Hook(target=EXECUTE, concerns=_of_pairs),
     "mark-sent": Hook(target=EXECUTE, concerns=_of_pairs, is_after=True),
-    "mark-committed": Hook(target=ANSWER, concerns=_answered(CallKind.EXECUTE, CallKind.EXECUTE_UNCLAIMED)),
+    "mark-committed": Hook(target=ANSWER, concerns=_answered(Operation.MARK, Operation.MARK_UNCLAIMED)),
     "before-offset": Hook(target=f"{QUEUES}.complete", concerns=_settled),
     "after-offset": Hook(target=CONFIRM, concerns=_committed, is_after=True),
     "before-retry": Hook(target=STORE, concerns=_stored("delay")),
     "after-retry": Hook(target="quorate.consensus.key_calls:KeyCalls.fail_future", concerns=_of_pairs),
-    "after-fail": Hook(target=ANSWER, concerns=_answered(CallKind.FAIL)),
+    "after-fail": Hook(target=ANSWER, concerns=_answered(Operation.FAIL)),
     "retry-due": Hook(target=f"{DELAYS}._fire", concerns=_due),
     "retry-moved": Hook(target=f"{DELAYS}._complete", concerns=_step),
     "check-answered": Hook(target=CHECKED, concerns=_checked),
@@ -165,7 +165,7 @@ HOOKS: Final = {
     "before-dead": Hook(target=STORE, concerns=_stored("dead")),
     "after-dead": Hook(target=EXECUTE, concerns=_dead_mark),
     "before-doubt": Hook(target="quorate.consensus.key_calls:KeyCalls.doubt_future", concerns=_of_pairs),
-    "after-doubt": Hook(target=ANSWER, concerns=_answered(CallKind.DOUBT)),
+    "after-doubt": Hook(target=ANSWER, concerns=_answered(Operation.DOUBT)),
     "given-back": Hook(target=f"{QUEUES}.give_back", concerns=_settled, is_after=True),
 }
 REPORTED: Final = frozenset(

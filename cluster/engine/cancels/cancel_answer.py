@@ -1,13 +1,17 @@
-"""Decides the answer to a cancellation, once all nodes have acknowledged it or the wait has timed out.
+"""Decides what to tell a caller who has cancelled a task.
 
 A cancellation is first recorded as a numbered change in the *ledger*, the state that Raft replicates. Each node then
-acknowledges it and reports whether it had *started* the task. A node that has not acknowledged is *silent*.
+acknowledges it and reports whether it had started the task. The answer is decided when all nodes have acknowledged, or
+when the wait has timed out. A node that has not acknowledged by then is *silent*.
 
-A *key* is a task's integer ID. A task is *marked* once the ledger has its final outcome. A *claim* is a node's right to
-run a task. It belongs to the node's *session*, a numbered period that ends when the node stops or its lease expires. A
-*standing* claim is one that is still held, or is *in doubt*: its run may or may not have had its effect.
+The ledger knows a node by its *session*, a number that is *open* until the node stops or its lease expires. It knows a
+task by its *key*, an integer ID. In this module, `started` maps a key to the session that had started the task.
 
-In this module, `started` maps a key to the session that had started the task. The answer depends on the task's state:
+The ledger may also have a *claim* on the task, which is one session's right to run it. A claim is *standing* while it
+is held, or while it is *in doubt*, which means that nobody knows whether its run took effect. Finally, a task is
+*marked* once the ledger has its outcome.
+
+The answer depends on the task's state:
 
     marked as cancelled      -> cancelled, naming the node if the task had started; unsure while a node is silent
     marked otherwise         -> too late
@@ -38,7 +42,7 @@ class SessionLookup(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LedgerFacts:
-    """The ledger's outcome and claim for one key, if any. All keys below `high_water` have been issued."""
+    """The ledger's outcome and claim for one key, if any. No key from `high_water` on has been issued."""
 
     key: int
     outcome: Outcome | None

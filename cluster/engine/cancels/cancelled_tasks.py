@@ -1,15 +1,14 @@
 """Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation.
 
-Cancellations are numbered *changes* to a table in the *ledger*, the state that Raft replicates. The table's `unwanted`
-has the pending requests by *key* (task ID). Every node must acknowledge a change before its tasks are *marked* as
-cancelled, that is, before the ledger records that outcome.
+A cancellation starts as a numbered *change* to a table in the *ledger*, the state that Raft replicates. The change adds
+*keys* (task IDs) to the table's `unwanted`. The ledger records these tasks as cancelled only after every node has
+acknowledged the change. That way, a task that has just succeeded on this node is never recorded as cancelled.
 
-A task is *in flight* from when it is handed to this node until its mark is committed. So no other node can mark a task
-as cancelled that has just succeeded here.
+A task is *in flight* from when it is handed to this node until the ledger has its outcome. When such a task becomes
+unwanted, the *executor*, which runs this node's workers, is told to remove it from its queue or to interrupt it.
 
-The *executor*, which runs this node's workers, withdraws queued tasks and interrupts running ones. The node
-acknowledges a change once each of its keys is either no longer in flight, or has not stopped within `STOP_WAIT_S` and
-is reported as started.
+The node acknowledges a change once each of its tasks is no longer in flight, or has had `STOP_WAIT_S` to stop. The
+acknowledgment also lists the tasks that had already started. A task that did not stop in time counts as started.
 """
 
 from __future__ import annotations
@@ -42,15 +41,15 @@ class CancelReport(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class _CancelledTask:
-    """A cancelled task in flight. It counts as started if it is still in flight at the time `until`.
+    """A cancelled task in flight. It counts as started if it is still in flight at the time `stop_deadline`.
 
-    `is_reported` means that its fate is known, so that it no longer holds back the acknowledgment.
+    `is_decided` means that `has_started` is final, so the task no longer holds back the acknowledgment.
     """
 
     request: CancelRequest
-    until: float
+    stop_deadline: float
     has_started: bool = False
-    is_reported: bool = False
+    is_decided: bool = False
 
 
 class CancelledTasks:
@@ -58,21 +57,21 @@ class CancelledTasks:
 
     def __init__(self) -> None:
         self._number = 0  # the newest change that `update` has seen
-        self._keys: dict[int, _CancelledTask] = {}
-        self._started: dict[int, None] = {}  # an ordered set of the started keys that the ledger does not have yet
+        self._tasks: dict[int, _CancelledTask] = {}
+        self._started_to_report: dict[int, None] = {}  # an ordered set of keys
 
     def __contains__(self, key: int) -> bool:
         """Return whether the task was in flight when it was cancelled, and still is."""
-        return key in self._keys
+        return key in self._tasks
 
     @property
     def is_open(self) -> bool:
         """Whether cancelled tasks are in flight. If so, call `ended` and `update` without waiting for the next change."""
-        return bool(self._keys)
+        return bool(self._tasks)
 
     def ended(self, key: int) -> None:
         """Record the end of a run, which shows that the task had started."""
-        if (task := self._keys.get(key)) is not None:
+        if (task := self._tasks.get(key)) is not None:
             task.has_started = True
 
     def update(self, state: CancelsState, in_flight: InFlightLookup, now: float) -> Interrupts:
@@ -81,52 +80,52 @@ class CancelledTasks:
         if state.number != self._number:
             self._number = state.number
             for key, is_in_executor in in_flight(state.unwanted).items():
-                self._withdraw(key, is_in_executor, state.unwanted[key], interrupts, now)
-        if self._keys:
-            self._settle(in_flight(self._keys), now)
+                self._track(key, is_in_executor, state.unwanted[key], interrupts, now)
+        if self._tasks:
+            self._decide(in_flight(self._tasks), now)
         return interrupts
 
     def report(self) -> CancelReport:
         """Return the report to propose to the ledger. It stays the same until the state changes."""
         # Acknowledge only the changes before the oldest one that still has an undecided task.
-        open_numbers = [task.request.number for task in self._keys.values() if not task.is_reported]
-        number = min(open_numbers) - 1 if open_numbers else self._number
-        if len(self._started) > KEYS_MAX:  # acknowledge nothing until all started keys are reported
-            return CancelReport(0, tuple(self._started)[:KEYS_MAX])
-        return CancelReport(number, tuple(self._started))
+        undecided_numbers = [task.request.number for task in self._tasks.values() if not task.is_decided]
+        number = min(undecided_numbers) - 1 if undecided_numbers else self._number
+        if len(self._started_to_report) > KEYS_MAX:  # acknowledge nothing until all started keys are reported
+            return CancelReport(0, tuple(self._started_to_report)[:KEYS_MAX])
+        return CancelReport(number, tuple(self._started_to_report))
 
     def reported(self, report: CancelReport) -> None:
         """Record that the ledger has committed the report."""
         for key in report.started:
-            self._started.pop(key, None)
+            self._started_to_report.pop(key, None)
 
     def renewed(self) -> None:
-        """Report the started tasks again after the node has registered in the ledger under a new session."""
-        self._started.update((key, None) for key, task in self._keys.items() if task.is_reported)
+        """Report the started tasks again, because the node has registered in the ledger under a new ID."""
+        self._started_to_report.update((key, None) for key, task in self._tasks.items() if task.is_decided)
 
-    def _withdraw(
+    def _track(
         self, key: int, is_in_executor: bool, request: CancelRequest, interrupts: Interrupts, now: float
     ) -> None:
         """Start tracking a cancelled task, and add it to `interrupts` if the executor has it."""
-        before = self._keys.get(key)
+        before = self._tasks.get(key)
         # A repeated request matters only if it newly asks to kill the task.
         if before is not None and (before.request.is_forced or not request.is_forced):
             return
         has_started = before is not None and before.has_started
-        self._keys[key] = _CancelledTask(request=request, until=now + STOP_WAIT_S, has_started=has_started)
+        self._tasks[key] = _CancelledTask(request=request, stop_deadline=now + STOP_WAIT_S, has_started=has_started)
         if is_in_executor:
             (interrupts.kill if request.is_forced else interrupts.interrupt).append(key)
 
-    def _settle(self, in_flight: Mapping[int, bool], now: float) -> None:
-        """Decide the fate of each task that is no longer in flight, or whose time to stop has run out."""
-        for key, task in list(self._keys.items()):
+    def _decide(self, in_flight: Mapping[int, bool], now: float) -> None:
+        """Decide whether each task had started, once it is no longer in flight or its time to stop has run out."""
+        for key, task in list(self._tasks.items()):
             if key not in in_flight:
-                del self._keys[key]
-            elif now >= task.until:
+                del self._tasks[key]
+            elif now >= task.stop_deadline:
                 task.has_started = True
             else:
                 continue
-            if not task.is_reported:
-                task.is_reported = True
+            if not task.is_decided:
+                task.is_decided = True
                 if task.has_started:
-                    self._started[key] = None
+                    self._started_to_report[key] = None

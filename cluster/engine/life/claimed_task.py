@@ -46,12 +46,12 @@ class Record(NamedTuple):
 
     Attributes:
         task: The run to start, without its attempt number.
-        after: The failed attempt that produced this record, or 0 for the first record.
+        after: For a retry, the number of the failed attempt that it comes after. It is 0 in the task's first record.
         origin: The queue and partition that the record came from.
         value: The record's bytes, from which copies are made.
         deaths: Node deaths that the task may have caused before this record was claimed.
         retry_of: The key of the dead task that an operator retried as this one, or 0.
-        released: The attempts up to this one did not end with a node death, according to the ledger.
+        last_harmless_attempt: The ledger shows that no attempt up to this one ended with a node death.
     """
 
     task: Task
@@ -62,7 +62,7 @@ class Record(NamedTuple):
     value: bytes = b""
     deaths: int = 0
     retry_of: int = 0
-    released: int = 0
+    last_harmless_attempt: int = 0
 
     @property
     def is_suspect(self) -> bool:
@@ -121,16 +121,16 @@ class ClaimedTask:
     state: State = State.CLAIMING
     attempt: int = 0
     session: int = 0
-    claims: int = 0  # how many claims this process got for the record; none of them ended with a node death
-    outcome: str = ""  # for the mark that is in progress, or that follows the dead record being stored
+    claims: int = 0  # how many claims this process has been granted for the record
+    outcome: str = ""  # while MARKING or STORING_DEAD: the outcome to mark the task with
     unknown_answers: int = 0  # how often the check has answered unknown since `checking_since`
     checking_since: float = 0.0
-    due: float = 0.0  # while SETTLING
+    due: float = 0.0  # while SETTLING: when to run the check
     error: str = ""
     is_recovered: bool = False  # the previous attempt ended without a recorded outcome
     is_resolved: bool = False  # an operator has confirmed that no earlier attempt took effect
-    is_partition_revoked: bool = False  # the next owner reads the record too
-    is_stopped: bool = False  # while RUNNING: `Stop` was issued
+    is_partition_revoked: bool = False  # this node has lost the partition, so its next owner reads the record too
+    is_stopped: bool = False  # while RUNNING: the run has been told to stop
     is_claiming: bool = False  # while RUNNING: the run started without a claim, and one is being requested
     is_unwanted: bool = False  # it is being cancelled
     is_orphaned: bool = False  # while RELEASING: the answer to this claim was lost
@@ -145,8 +145,11 @@ class ClaimedTask:
 
     @property
     def lost_attempts(self) -> int:
-        """Return how many claims of this record ended with the session of another process."""
-        known = max(self.record.after, self.record.released)
+        """The number of this record's attempts that were lost because the node that had claimed them died.
+
+        These are the attempts that are neither known to be harmless nor were claimed by this process.
+        """
+        known = max(self.record.after, self.record.last_harmless_attempt)
         return max(0, self.attempt - known - self.claims) if self.is_recovered else 0
 
     @property

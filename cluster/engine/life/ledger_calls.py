@@ -1,16 +1,21 @@
-"""Batches the claims and marks of many tasks into few ledger calls, and repeats each call until it is answered.
+"""Sends many tasks' requests to the ledger in few calls, and repeats each call until it is answered.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A claim without a mark ends with a *release* (the run never started), a *fail*, or a *doubt* (an operator must
-decide whether it took effect).
+The *ledger* is the state that Raft replicates. It tracks each task by its integer ID, its *key*. A node *claims* a key
+to get the exclusive right to run the task. It then ends the claim in one of four ways:
 
-A task waits for its claim or release, so those are sent immediately, unless several such calls are already in flight.
-Other instructions are grouped, because a Raft entry costs as much as 400 keys in it. The first one after a pause is
-still sent immediately.
+- *mark*: the task has finished, with an outcome such as "done" or "dead";
+- *release*: the run never started;
+- *fail*: the attempt failed, and will be retried;
+- *doubt*: an operator must decide whether the run took effect.
 
-A call with an unknown outcome is repeated under its ID. If the ledger has forgotten the ID, or has refused the call, a
-new call is made. That is safe, because each of these operations can be applied twice.
+The first attempt of an at-least-once task usually runs without a claim, and is only marked.
+
+Each request arrives as an *instruction*. Instructions of the same type share a call, because one more Raft entry costs
+as much as 400 more keys in an entry. A task waits for its claim or release, so those are sent immediately, unless
+several such calls are already in flight. Every other type is sent at most once per `GATHER_S`.
+
+A call whose outcome is unknown is repeated under its call ID. If the ledger has forgotten the ID, or has refused the
+call, a new call is made. That is safe, because each of these operations can be applied twice.
 """
 
 from __future__ import annotations
@@ -21,7 +26,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol, assert_never
+from typing import Any, NamedTuple, Protocol, assert_never
 
 from quorate.cluster.engine.life.events import (
     ClaimAnswered,
@@ -32,20 +37,20 @@ from quorate.cluster.engine.life.events import (
     ReleaseAnswered,
 )
 from quorate.cluster.engine.life.instructions import Claim, Doubt, Fail, MarkClaimed, MarkUnclaimed, Pair, Release
-from quorate.consensus import Claim as Entry
+from quorate.consensus import Claim as StoredClaim
 from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError, ExecuteAnswer, OutcomeUnknown
 
-CALL_KEYS_MAX = 4096  # the limit of one ledger operation
-CALLS_IN_FLIGHT_MAX = 4  # per `Queue`
+CALL_KEYS_MAX = 4096  # the most keys that the ledger accepts in one call
+CALLS_IN_FLIGHT_MAX = 4  # per `CallType`
 GATHER_S = 0.010  # how long instructions are collected for one call
 UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
-AGAIN_S = 0.2  # the delay before an unanswered call is repeated
+REPEAT_AFTER_S = 0.2  # the delay before an unanswered call is repeated
 
 LedgerInstruction = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt
 
 
 class Ledger(Protocol):
-    """The part of `KeyService`, the ledger's client, that this module uses. To "execute" a key is to mark it."""
+    """The part of `KeyService`, the ledger's client, that this module uses. `execute_future` marks keys."""
 
     def claim_future(self, pairs: Sequence[Pair]) -> Future[list[ClaimAnswer]]: ...
     def release_future(self, pairs: Sequence[Pair]) -> Future[list[bool]]: ...
@@ -53,34 +58,41 @@ class Ledger(Protocol):
     def execute_future(self, keys: Sequence[int] | Sequence[Pair], *, outcome: str) -> Future[list[ExecuteAnswer]]: ...
     def doubt_future(self, keys: Sequence[int], why: str) -> Future[list[int]]: ...
     def repeat_future(self, call_id: str) -> Future[Any]: ...
-    def claim_of(self, key: int) -> Entry | None: ...
+    def claim_of(self, key: int) -> StoredClaim | None: ...
 
 
-class CallKind(enum.StrEnum):  # a StrEnum, because its hash is faster than that of an Enum
+class Operation(enum.StrEnum):  # a StrEnum, because its hash is faster than that of an Enum
     CLAIM = "claim"
     RELEASE = "release"
     FAIL = "fail"
-    EXECUTE = "execute"
-    EXECUTE_UNCLAIMED = "execute unclaimed"
+    MARK = "execute"
+    MARK_UNCLAIMED = "execute unclaimed"
     DOUBT = "doubt"
 
 
-URGENT_KINDS = (CallKind.CLAIM, CallKind.RELEASE)
-KINDS_WITHOUT_ATTEMPT = (CallKind.EXECUTE_UNCLAIMED, CallKind.DOUBT)
-# Instructions with the same `Queue` share a call. The string is the outcome of a mark, or the reason for a doubt.
-Queue = tuple[CallKind, str]
-_FAST_PATH_MARKS: Queue = CallKind.EXECUTE_UNCLAIMED, "done"
+URGENT_OPERATIONS = (Operation.CLAIM, Operation.RELEASE)
+OPERATIONS_WITHOUT_ATTEMPT = (Operation.MARK_UNCLAIMED, Operation.DOUBT)
+
+
+class CallType(NamedTuple):
+    """What instructions must have in common to share a call."""
+
+    operation: Operation
+    detail: str = ""  # the outcome of a mark, or the reason for a doubt
+
+
+_UNCLAIMED_SUCCESSES = CallType(Operation.MARK_UNCLAIMED, "done")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Call:
     """One ledger call."""
 
-    queue: Queue
-    items: Sequence[Any]  # (key, after), (key, attempt), or keys
+    call_type: CallType
+    items: Sequence[Any]  # keys, or (key, attempt) pairs; for a claim, that is the last failed attempt or 0
 
     def keys(self) -> Sequence[int]:
-        return self.items if self.queue[0] in KINDS_WITHOUT_ATTEMPT else [key for key, _ in self.items]
+        return self.items if self.call_type.operation in OPERATIONS_WITHOUT_ATTEMPT else [key for key, _ in self.items]
 
 
 class LedgerCalls:
@@ -89,61 +101,62 @@ class LedgerCalls:
     `on_answer()` is called, on any thread, when a claim or a release has been answered.
 
     Attributes:
-        is_awaited: Whether a caller or a handover may be waiting for marks. If not, they are sent less often.
+        is_awaited: Whether anything may be waiting for marks, such as a client that wants a result, or the transfer of
+            a partition to another node. If not, the marks of tasks that succeeded without a claim are sent less often.
         repeats: The number of repeated calls.
     """
 
     def __init__(self, ledger: Ledger, on_answer: Callable[[], None]) -> None:
         self._ledger, self._on_answer = ledger, on_answer
-        self._unsent: dict[Queue, list[Any]] = {}
-        self._in_flight: dict[Queue, int] = {}  # calls in flight
-        self._due: dict[Queue, float] = {}  # the earliest time of each queue's next call
+        self._unsent: dict[CallType, list[Any]] = {}
+        self._in_flight: dict[CallType, int] = {}  # the number of unanswered calls
+        self._due: dict[CallType, float] = {}  # the earliest time of the next call of each type
         self._answered: deque[tuple[_Call, Future[Any]]] = deque()  # filled by any thread
-        self._retries: list[tuple[float, _Call, str]] = []  # when to repeat which call, and its ID
-        self._unawaited_due = 0.0
+        self._to_repeat: list[tuple[float, _Call, str]] = []  # when to repeat which call, and its ID
+        self._unawaited_due = 0.0  # the earliest next call for `_UNCLAIMED_SUCCESSES`, unless `is_awaited`
         self.is_awaited = True
         self.repeats = 0
 
     def add(self, instruction: LedgerInstruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
-                self._enqueue((CallKind.CLAIM, ""), pairs)
+                self._enqueue(CallType(Operation.CLAIM), pairs)
             case Release(pairs=pairs):
-                self._enqueue((CallKind.RELEASE, ""), pairs)
+                self._enqueue(CallType(Operation.RELEASE), pairs)
             case Fail(pairs=pairs):
-                self._enqueue((CallKind.FAIL, ""), pairs)
+                self._enqueue(CallType(Operation.FAIL), pairs)
             case MarkClaimed(pairs=pairs, outcome=outcome):
-                self._enqueue((CallKind.EXECUTE, outcome), pairs)
+                self._enqueue(CallType(Operation.MARK, outcome), pairs)
             case MarkUnclaimed(keys=keys, outcome=outcome):
-                self._enqueue((CallKind.EXECUTE_UNCLAIMED, outcome), keys)
+                self._enqueue(CallType(Operation.MARK_UNCLAIMED, outcome), keys)
             case Doubt(key=key, why=why):
-                self._enqueue((CallKind.DOUBT, why), [key])
+                self._enqueue(CallType(Operation.DOUBT, why), [key])
             case _:
                 assert_never(instruction)
 
     def wait_s(self, now: float, longest_s: float) -> float:
         """Return how long the caller may sleep before it must call `send`, or poll `events` for answers."""
-        if not (self._in_flight or self._unsent or self._retries):
+        if not (self._in_flight or self._unsent or self._to_repeat):
             return longest_s
         if self._in_flight:
             longest_s = min(longest_s, GATHER_S)
-        times = [self._due_at(queue, now) for queue in self._unsent if self._may_send(queue)]
-        times += [at for at, _, _ in self._retries]
+        times = [self._due_at(call_type, now) for call_type in self._unsent if self._may_send(call_type)]
+        times += [at for at, _, _ in self._to_repeat]
         return min([longest_s, *(max(0.0, at - now) for at in times)])
 
     def send(self, now: float) -> None:
-        """Repeat the unanswered calls that are due, and start the calls of the queues that are due."""
-        if not (self._unsent or self._retries):
+        """Repeat the unanswered calls that are due, and start the new calls that are due."""
+        if not (self._unsent or self._to_repeat):
             return
-        if self._retries:
-            due = [entry for entry in self._retries if entry[0] <= now]
-            self._retries = [entry for entry in self._retries if entry[0] > now]
+        if self._to_repeat:
+            due = [entry for entry in self._to_repeat if entry[0] <= now]
+            self._to_repeat = [entry for entry in self._to_repeat if entry[0] > now]
             for _, call, call_id in due:
                 self._track(call, self._ledger.repeat_future(call_id))
-        self._due = {queue: at for queue, at in self._due.items() if at > now}
-        for queue in list(self._unsent):
-            if self._due_at(queue, now) <= now:
-                self._send(queue, now)
+        self._due = {call_type: at for call_type, at in self._due.items() if at > now}
+        for call_type in list(self._unsent):
+            if self._due_at(call_type, now) <= now:
+                self._send(call_type, now)
 
     def events(self, now: float) -> list[Event]:
         """Return the events for the answers that have arrived. Re-raises any error that is not a `ConsensusError`."""
@@ -152,93 +165,97 @@ class LedgerCalls:
             return events
         while self._answered:
             call, future = self._answered.popleft()
-            self._in_flight[call.queue] -= 1
-            if not self._in_flight[call.queue]:
-                del self._in_flight[call.queue]
+            self._in_flight[call.call_type] -= 1
+            if not self._in_flight[call.call_type]:
+                del self._in_flight[call.call_type]
             error = future.exception()
             if error is None:
                 events.append(self._event(call, future.result()))
             elif isinstance(error, OutcomeUnknown) and error.call_id is not None:
                 self.repeats += 1
-                self._retries.append((now + AGAIN_S, call, error.call_id))
+                self._to_repeat.append((now + REPEAT_AFTER_S, call, error.call_id))
             elif isinstance(error, ConsensusError):
                 self.repeats += 1
-                self._enqueue(call.queue, call.items)
-                self._due[call.queue] = now + AGAIN_S
+                self._enqueue(call.call_type, call.items)
+                self._due[call.call_type] = now + REPEAT_AFTER_S
             else:
                 raise error
         return events
 
-    def _enqueue(self, queue: Queue, items: Sequence[Any]) -> None:
-        self._unsent.setdefault(queue, []).extend(items)
+    def _enqueue(self, call_type: CallType, items: Sequence[Any]) -> None:
+        self._unsent.setdefault(call_type, []).extend(items)
 
-    def _send(self, queue: Queue, now: float) -> None:
-        items = self._unsent[queue]
-        while items and self._may_send(queue):
-            call = _Call(queue=queue, items=items[:CALL_KEYS_MAX])
+    def _send(self, call_type: CallType, now: float) -> None:
+        items = self._unsent[call_type]
+        while items and self._may_send(call_type):
+            call = _Call(call_type=call_type, items=items[:CALL_KEYS_MAX])
             del items[: len(call.items)]
             self._track(call, self._start(call))
         if not items:
-            del self._unsent[queue]
-        if queue[0] not in URGENT_KINDS:
-            self._due[queue] = now + GATHER_S
-        if queue == _FAST_PATH_MARKS:
+            del self._unsent[call_type]
+        if call_type.operation not in URGENT_OPERATIONS:
+            self._due[call_type] = now + GATHER_S
+        if call_type == _UNCLAIMED_SUCCESSES:
             self._unawaited_due = now + UNAWAITED_GATHER_S
 
-    def _due_at(self, queue: Queue, now: float) -> float:
-        """Return when a queue may next be sent. Marks of unclaimed successes wait longer while nothing awaits them."""
-        due = self._due.get(queue, now)
-        return due if self.is_awaited or queue != _FAST_PATH_MARKS else max(due, self._unawaited_due)
+    def _due_at(self, call_type: CallType, now: float) -> float:
+        """Return when the next call of this type may be sent."""
+        due = self._due.get(call_type, now)
+        return due if self.is_awaited or call_type != _UNCLAIMED_SUCCESSES else max(due, self._unawaited_due)
 
-    def _may_send(self, queue: Queue) -> bool:
-        return self._in_flight.get(queue, 0) < CALLS_IN_FLIGHT_MAX
+    def _may_send(self, call_type: CallType) -> bool:
+        return self._in_flight.get(call_type, 0) < CALLS_IN_FLIGHT_MAX
 
     def _start(self, call: _Call) -> Future[Any]:
-        kind, detail = call.queue
-        match kind:
-            case CallKind.CLAIM:
+        operation, detail = call.call_type
+        match operation:
+            case Operation.CLAIM:
                 return self._ledger.claim_future(call.items)
-            case CallKind.RELEASE:
+            case Operation.RELEASE:
                 return self._ledger.release_future(call.items)
-            case CallKind.FAIL:
+            case Operation.FAIL:
                 return self._ledger.fail_future(call.items)
-            case CallKind.EXECUTE:
+            case Operation.MARK:
                 return self._ledger.execute_future(call.items, outcome=detail)
-            case CallKind.EXECUTE_UNCLAIMED:
+            case Operation.MARK_UNCLAIMED:
                 return self._ledger.execute_future(call.keys(), outcome=detail)
-            case CallKind.DOUBT:
+            case Operation.DOUBT:
                 return self._ledger.doubt_future(call.keys(), detail)
             case _:
-                assert_never(kind)
+                assert_never(operation)
 
     def _track(self, call: _Call, future: Future[Any]) -> None:
-        self._in_flight[call.queue] = self._in_flight.get(call.queue, 0) + 1
+        self._in_flight[call.call_type] = self._in_flight.get(call.call_type, 0) + 1
         future.add_done_callback(partial(self._done, call))
 
     def _done(self, call: _Call, future: Future[Any]) -> None:
         self._answered.append((call, future))
-        if call.queue[0] in URGENT_KINDS:
+        if call.call_type.operation in URGENT_OPERATIONS:
             self._on_answer()
 
     def _event(self, call: _Call, answers: Any) -> Event:
         keys = call.keys()
-        kind = call.queue[0]
-        match kind:
-            case CallKind.CLAIM:
+        operation = call.call_type.operation
+        match operation:
+            case Operation.CLAIM:
                 return ClaimAnswered(keys=keys, answers=answers, doubted=self._doubted(keys, answers))
-            case CallKind.RELEASE:
+            case Operation.RELEASE:
                 return ReleaseAnswered(keys=keys, owns=answers)
-            case CallKind.FAIL:
+            case Operation.FAIL:
                 return FailAnswered(keys=keys, owns=answers)
-            case CallKind.EXECUTE | CallKind.EXECUTE_UNCLAIMED:
-                return MarkAnswered(keys=keys, answers=answers, outcome=call.queue[1])
-            case CallKind.DOUBT:
+            case Operation.MARK | Operation.MARK_UNCLAIMED:
+                return MarkAnswered(keys=keys, answers=answers, outcome=call.call_type.detail)
+            case Operation.DOUBT:
                 return DoubtAnswered(keys=keys, doubted=set(answers))
             case _:
-                assert_never(kind)
+                assert_never(operation)
 
     def _doubted(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> set[int]:
-        """Return the HELD keys that are in doubt. The local replica gave the answers, so it is at least as recent."""
+        """Return the keys whose claim was refused as HELD because they are in doubt.
+
+        The answers do not give that reason, so it is looked up in this node's copy of the ledger. That copy produced
+        the answers, so it cannot be older than they are.
+        """
         held = [key for key, answer in zip(keys, answers, strict=True) if answer.kind is ClaimKind.HELD]
-        entries = [entry for entry in map(self._ledger.claim_of, held) if entry is not None]
-        return {entry.key for entry in entries if entry.state is ClaimState.IN_DOUBT}
+        claims = [claim for claim in map(self._ledger.claim_of, held) if claim is not None]
+        return {claim.key for claim in claims if claim.state is ClaimState.IN_DOUBT}

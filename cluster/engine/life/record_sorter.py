@@ -1,12 +1,15 @@
-"""Decodes dispatched records, and decides which take the fast path and which are claimed.
+"""Decodes dispatched Kafka records, and decides for each task whether it needs a claim before it runs.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. Claimed tasks go to the state machine `TaskLife`. `FastPath` runs the others without a claim. A task's *terms*
-are its delivery guarantee and related settings.
+The *ledger*, the state that Raft replicates, tracks each task by its integer ID, its *key*. A *claim* there gives one
+node the exclusive right to run the task, and a *mark* records its final outcome.
 
-A task is claimed if its guarantee requires it, if it is a retry, if the ledger already has an entry for its key, or if
-it may have started on another node. Usually a whole batch takes the fast path, which costs one pass over its columns.
+A task needs a claim if its delivery guarantee (part of its `Terms`) requires one, if it is a retry, if its key has been
+claimed before, or if it may have started on another node. Such tasks go to the state machine `TaskLife`, in a
+`RecordsArrived` event. All others go to `FastPath`, in a `Delivered` event. So do tasks that are only to be marked
+instead of run, such as cancelled ones. Their *disposal* says what to do with them.
+
+Usually a whole batch goes the same way. It is then decoded into *columns*, one list per field, in a single pass. Any
+other batch is sorted record by record.
 """
 
 from __future__ import annotations
@@ -72,12 +75,12 @@ class RecordSorter:
         self._terms, self._claimed, self._unwanted, self._rules = terms, claimed, unwanted, rules
 
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
-        """Return the events for a batch. `claims` has the ledger's entries for its keys."""
+        """Return the events for a batch. `claims` has the latest claim of each key that has one."""
         keys = decode_keys(records.keys)
         # Records below `suspect_below` may have been running when a previous owner of the partition died.
         is_common_case = not claims and records.offsets[0] >= records.suspect_below
         columns = decode_columns(records.values) if is_common_case else None
-        if keys is not None and columns is not None and self._none_is_cancelled(records, keys, columns):
+        if keys is not None and columns is not None and self._none_is_dropped(records, keys, columns):
             terms = self._terms.terms_of(columns.handlers)
             # {True} if all handlers are at-least-once, and {False} if none is.
             at_least_once = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
@@ -91,8 +94,8 @@ class RecordSorter:
         """Return the events that mark these tasks with an outcome without running them."""
         return self._sort_individually(records, {}, Drop(outcome=outcome))
 
-    def _none_is_cancelled(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
-        """Return whether none of these tasks is purged or being cancelled."""
+    def _none_is_dropped(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
+        """Return whether none of these tasks is being cancelled, or was dropped by an operator's purge."""
         queue, rules, unwanted = records.origin.queue, self._rules(), self._unwanted()
         if unwanted and any(key in unwanted for key in keys):
             return False
@@ -131,10 +134,15 @@ class RecordSorter:
             # A further record of a key that `TaskLife` already has must go there too.
             if key in self._claimed or (disposal is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
-                # This task may have killed the previous owner. An unclaimed first run leaves no trace in the ledger, so
-                # count that death here. Ordered and tenant-limited tasks are always claimed, which leaves one.
-                is_limited = origin.queue.ordered or (bool(origin.queue.tenant) and envelope.handler in rules.tenants)
-                claimed.append(record._replace(deaths=1) if is_first_run and is_suspect and not is_limited else record)
+                # A suspect task may have killed the partition's previous owner. If it ran there without a claim, the
+                # ledger has no trace of that, so the death is counted here. Tasks with an order key or a per-tenant
+                # limit never run without a claim.
+                is_always_claimed = origin.queue.ordered or (
+                    bool(origin.queue.tenant) and envelope.handler in rules.tenants
+                )
+                claimed.append(
+                    record._replace(deaths=1) if is_first_run and is_suspect and not is_always_claimed else record
+                )
                 continue
             if disposal is not None or key in unwanted:
                 disposals[key] = disposal or Drop()
@@ -169,15 +177,15 @@ def _delivered_with_options(
 def _record(
     records: RawRecords, key: int, envelope: Envelope, offset: int, terms: Terms, value: bytes, claim: Claim | None
 ) -> Record:
-    """Return the `Record` of a task that is to be claimed. `claim` is the ledger's entry for its key, if any."""
+    """Return the `Record` of a task that is to be claimed. `claim` is the latest claim of its key, if any."""
     task = task_of(key, envelope, records.origin.queue.priority, records.stored_s)
-    released = 0
+    last_harmless_attempt = 0
     if claim is not None and claim.after == envelope.after:
-        # Only a claim that is still held, and the claim that it recovered, can have ended in a node death.
-        # Each of the two booleans takes one attempt off those that are known to have ended otherwise.
-        released = claim.attempt - claim.standing() - claim.disturbed
+        # At most the last two attempts can have ended in a node death: the latest one if its claim was never ended
+        # (`standing`), and the one before it if that may have run (`disturbed`). Each boolean subtracts one attempt.
+        last_harmless_attempt = claim.attempt - claim.standing() - claim.disturbed
     deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
-    return Record(task, envelope.after, records.origin, offset, terms, value, deaths, retry_of, released)
+    return Record(task, envelope.after, records.origin, offset, terms, value, deaths, retry_of, last_harmless_attempt)
 
 
 def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) -> Task:

@@ -1,13 +1,19 @@
-"""A node's side of partition ownership: the partitions that it may read, and what it reports to the ledger.
+"""Decides which partitions this node may read, and what it reports to the table that assigns them.
 
-A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. The ledger's
-partitions table assigns partition *numbers* to the sessions that *volunteer* for them. The node's *readers* consume the
-partitions with those numbers. An owner gives a number up with a *release*, which is *clean* if the readers have
-completed the handover.
+Quorate assigns partitions itself, in a table (`tables/partitions.py`) of the *ledger*, the state that Raft replicates.
+A node appears there as its *session*, a numbered membership that lasts while the node renews its lease. The table deals
+in partition *numbers*: the owner of number 3 reads partition 3 of every consumed topic.
 
-A *grant* is the ownership of one partition number for one epoch (`tables/partitions.py`). It ends on the node before
-its release is proposed, and an ended grant is never applied again. If the table still shows it, for example after the
-lease has lapsed and been renewed, the node releases it and gets a new epoch.
+Ownership goes through these steps:
+
+1. The node *volunteers* to own partitions, by sending an `Offer`.
+2. The table gives it a number. That is a *grant*, and each grant of a number has a higher epoch.
+3. To move the number, the table flags the grant as *leaving*. The node's Kafka readers then *hand over*: they save
+   their progress for the next owner.
+4. The node *releases* the number. The release is *clean* if the readers finished their handover in time.
+
+A grant ends on the node before its release is proposed, and is never used again. If the table still shows an ended
+grant, for example after the lease has lapsed and been renewed, the node releases it and gets a new epoch.
 """
 
 from __future__ import annotations
@@ -31,11 +37,12 @@ class NodeCondition:
 
     Attributes:
         session: Its session while the lease is valid, otherwise `NOBODY`.
-        may_own: Whether it is a voter, the cluster has finished its upgrade to the task topic, and it is not stopping.
-        is_drained: Whether an operator has drained it.
+        may_own: Whether it may own partitions: it is a Raft voter, it is not stopping, and the cluster has finished
+            its upgrade from version 0.2, if any.
+        is_drained: Whether an operator has told it to accept no more tasks.
         has_trouble: Whether one of its readers cannot consume from Kafka.
         count: The largest partition count of the consumed topics, or 0 if unknown.
-        is_new_cluster: Whether no earlier version has consumed these topics.
+        is_new_cluster: Whether no earlier version of Quorate has consumed these topics.
     """
 
     session: int
@@ -51,33 +58,35 @@ class NodeGrants:
 
     def __init__(self) -> None:
         self.grants: dict[int, Grant] = {}
-        self._ended: dict[int, Release] = {}  # by number, the last grant that ended here
-        self._deadlines: dict[tuple[int, int], float] = {}  # of handovers, by number and epoch
-        self._give_up_at = math.inf
+        self._last_releases: dict[int, Release] = {}  # by number, for the last grant that ended on this node
+        self._handover_deadlines: dict[tuple[int, int], float] = {}  # by number and epoch
+        self._give_up_at = math.inf  # when to stop volunteering because this node cannot read from Kafka
 
     def step(
-        self, table: PartitionsState, node: NodeCondition, released: Collection[int], now: float
+        self, table: PartitionsState, node: NodeCondition, handed_over: Collection[int], now: float
     ) -> list[Any] | None:
         """Update `grants`, and return the command to propose, if the table does not reflect this node's state.
 
-        `released` has the numbers in `grants` that all readers have handed over.
+        `handed_over` has the numbers in `grants` that all readers have handed over.
         """
         grants, releases = {}, []
         for number, (session, epoch, is_clean, _, is_leaving) in enumerate(table.numbers):
             if session == node.session != NOBODY:
                 grant = Grant(epoch, is_clean, is_leaving or not node.may_own)
-                match self._advance(number, grant, number in released, now):
+                match self._advance(number, grant, number in handed_over, now):
                     case Grant() as current:
                         grants[number] = current
                     case release:
-                        self._ended[number] = release
+                        self._last_releases[number] = release
                         releases.append(release)
         # A grant that disappeared without a release was lost, for example with the lease.
         for number, grant in self.grants.items():
             if number not in grants and not self._has_ended(number, grant.epoch):
-                self._ended[number] = Release(number, grant.epoch, is_clean=False)
+                self._last_releases[number] = Release(number, grant.epoch, is_clean=False)
         self.grants = grants
-        self._deadlines = {(number, epoch): at for (number, epoch), at in self._deadlines.items() if number in grants}
+        self._handover_deadlines = {
+            (number, epoch): at for (number, epoch), at in self._handover_deadlines.items() if number in grants
+        }
         if node.session == NOBODY:
             return None
         offer = self._offer(table, node, now)
@@ -87,28 +96,32 @@ class NodeGrants:
         return report_command(node.session, offer, releases, count=count, is_new=node.is_new_cluster)
 
     def _has_ended(self, number: int, epoch: int) -> bool:
-        return number in self._ended and self._ended[number].epoch >= epoch
+        return number in self._last_releases and self._last_releases[number].epoch >= epoch
 
-    def _advance(self, number: int, grant: Grant, is_released: bool, now: float) -> Grant | Release:
+    def _advance(self, number: int, grant: Grant, is_handed_over: bool, now: float) -> Grant | Release:
         """Return the grant that now applies to a number that the table gives this node, or the release that ends it."""
         if self._has_ended(number, grant.epoch):
-            return self._ended[number]
+            return self._last_releases[number]
         held = self.grants.get(number)
         if held is None or held.epoch != grant.epoch:
             # A new grant that is already leaving is released unused, as clean or unclean as it was received.
             return Release(number, grant.epoch, grant.is_clean) if grant.is_leaving else grant
         if not (grant.is_leaving or held.is_leaving):
             return grant
-        if is_released or now >= self._deadlines.setdefault((number, grant.epoch), now + HANDOVER_S):
-            return Release(number, grant.epoch, is_released)
+        if is_handed_over or now >= self._handover_deadlines.setdefault((number, grant.epoch), now + HANDOVER_S):
+            return Release(number, grant.epoch, is_handed_over)
         return grant._replace(is_leaving=True)
 
     def _offer(self, table: PartitionsState, node: NodeCondition, now: float) -> Offer | None:
-        """Return the terms on which the node volunteers. Nothing moves while Kafka is down for every volunteer."""
-        is_alone_in_trouble = node.has_trouble and any(
+        """Return the node's offer to own partitions, or None if it does not volunteer.
+
+        A node that cannot read from Kafka withdraws only if another volunteer can. So no partition moves during an
+        outage that affects all of them.
+        """
+        should_give_up = node.has_trouble and any(
             session != node.session and not offer.has_trouble for session, offer in table.volunteers.items()
         )
-        self._give_up_at = min(self._give_up_at, now + GIVE_UP_S) if is_alone_in_trouble else math.inf
+        self._give_up_at = min(self._give_up_at, now + GIVE_UP_S) if should_give_up else math.inf
         is_new_volunteer = node.session not in table.volunteers
         if not node.may_own or now >= self._give_up_at or (is_new_volunteer and (node.has_trouble or not node.count)):
             return None

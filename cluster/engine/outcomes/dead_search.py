@@ -1,12 +1,16 @@
-"""Filters the records of the dead-letter topic for an operator's query.
+"""Searches the dead-letter topic for the records that match an operator's query.
 
-A *key* is a task's integer ID. The *ledger*, the state that Raft replicates, *marks* each finished key with its
-outcome. An *envelope* is the content of a task's Kafka record.
+The caller passes the topic's records to `DeadSearch.scan` in order. They are of two types. A *dead record* holds a task
+that failed permanently, or a Kafka record that could not be decoded as a task. A *settlement* says that an operator has
+retried or discarded an earlier dead record.
 
-A record counts only if the ledger has marked its key as dead or abandoned. This excludes a task whose node died between
-the record and the mark, and that later succeeded. A record that is not a task has no mark, and is identified by its
-*place* (partition and offset). *Settled* records, which an operator has retried or discarded, are skipped unless the
-query names their key or place. Each key is returned at most once.
+A task is identified by its integer ID, its *key*, and is returned at most once. An undecodable record has no key, so it
+is identified by its *place* in the topic, the string "PARTITION:OFFSET". Settled records are skipped, unless the query
+names their key or place.
+
+A dead record alone does not prove that its task is dead: the node may have died right after writing it, and the task
+may have succeeded later. So a task is returned only if the *ledger*, the state that Raft replicates, has its outcome as
+dead or abandoned.
 """
 
 from __future__ import annotations
@@ -32,10 +36,10 @@ from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView
 HISTORY = "history"  # the envelope option that lists the attempts before the last one
 DEFAULT_PRIORITY = "normal"
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
-SETTLED_BEFORE = "settled"  # shown if the kind of settlement is not needed
-# Envelope options that earlier attempts have added.
-PAST_RUNS = (HISTORY, "traceback", "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
-PAST_OPTIONS = (*PAST_RUNS, ASKED, EXPIRES, RETRY_OF)  # not copied from a dead task to its retry
+SETTLED_BEFORE = "settled"  # shown for a settled record until the scan reaches its settlement, which has the details
+# The options that failed attempts have added to a task's envelope, the content of its Kafka record.
+ATTEMPT_OPTIONS = (HISTORY, "traceback", "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
+OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ASKED, EXPIRES, RETRY_OF)  # not copied from a dead task to its retry
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,86 +56,87 @@ class DeadSearch:
     """The state of one search.
 
     Attributes:
-        chosen: The query.
-        outcome_of: Returns the outcome with which a key was marked, or "".
-        is_settled: Returns whether a key or place is known to be settled, apart from the searched records.
+        query: The filters that a record must pass.
+        outcome_of: Returns the ledger's outcome for a key, or "".
+        is_settled: Returns whether a key or place is already known to be settled, before the scan finds its settlement.
         submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them.
+        found: The matches so far, by key, or by place if they have no key.
     """
 
-    chosen: DeadFilter
+    query: DeadFilter
     limit: int
     outcome_of: Callable[[int], str]
     is_settled: Callable[[int, str], bool]
     submitted_before_ms: int | None = None
-    found: dict[int | str, FoundDead] = field(default_factory=dict)  # by key, or place
+    found: dict[int | str, FoundDead] = field(default_factory=dict)
 
     @property
     def is_full(self) -> bool:
         return len(self.found) >= self.limit
 
     @property
-    def is_by_name(self) -> bool:
+    def names_records(self) -> bool:
         """Whether the query names specific keys or places."""
-        return bool(self.chosen.keys or self.chosen.places)
+        return bool(self.query.keys or self.query.places)
 
     def scan(self, record: StoredRecord) -> None:
         """Examine the next record of the topic."""
         match decode_dead(record.value):
             case Settlement() as settlement:
-                self._settled(record, settlement)
+                self._apply_settlement(record, settlement)
             case DeadRecord() as dead:
-                self._dead(record, dead)
+                self._add_if_matching(record, dead)
 
-    def _settled(self, record: StoredRecord, settlement: Settlement) -> None:
+    def _apply_settlement(self, record: StoredRecord, settlement: Settlement) -> None:
         """Apply a settlement. It follows its dead record in the topic, so that record may already have been found."""
-        for name in (_key(record), settlement.place):
-            if name in self.found:
-                one = self.found[name]
+        for identity in (_key_or_zero(record), settlement.place):
+            if identity in self.found:
+                one = self.found[identity]
                 view = replace(one.view, settled=settlement.sentence(), retried_as=settlement.new_key)
-                self.found[name] = replace(one, view=view)
+                self.found[identity] = replace(one, view=view)
 
-    def _dead(self, record: StoredRecord, dead: DeadRecord) -> None:
+    def _add_if_matching(self, record: StoredRecord, dead: DeadRecord) -> None:
         """Add a dead record to `found` if it passes every filter."""
-        chosen = self.chosen
-        key, envelope = _task(record, dead)
-        if self.is_by_name and key not in chosen.keys and record.place not in chosen.places:
+        query = self.query
+        key, envelope = _decode_task(record, dead)
+        if self.names_records and key not in query.keys and record.place not in query.places:
             return
-        if record.stored_ms < chosen.since_ms or chosen.error.casefold() not in dead.reason.casefold():
+        if record.stored_ms < query.since_ms or query.error.casefold() not in dead.reason.casefold():
             return
         before_ms = self.submitted_before_ms
-        if not self.is_by_name and envelope and before_ms is not None and envelope.submitted_ms >= before_ms:
+        if not self.names_records and envelope and before_ms is not None and envelope.submitted_ms >= before_ms:
             return
-        if chosen.handler and (envelope is None or envelope.handler != chosen.handler):
+        if query.handler and (envelope is None or envelope.handler != query.handler):
             return
         outcome = self.outcome_of(key) if key else ""
         if key and outcome not in FINAL_FAILURES:
             return
-        if chosen.outcome and outcome != chosen.outcome:
+        if query.outcome and outcome != query.outcome:
             return
         is_settled = self.is_settled(key, record.place)
-        if is_settled and not self.is_by_name:
+        if is_settled and not self.names_records:
             return
-        name: int | str = key or record.place
-        if name in self.found:
+        identity: int | str = key or record.place
+        if identity in self.found:
             return
         view = replace(
             _view(key, record, dead, envelope), outcome=outcome, settled=SETTLED_BEFORE if is_settled else ""
         )
         priority = dead.topic.rpartition(".")[2]
-        self.found[name] = FoundDead(
+        self.found[identity] = FoundDead(
             view=view, envelope=envelope, priority=priority if priority in PRIORITIES else DEFAULT_PRIORITY
         )
 
 
-def is_task(key: bytes, dead: DeadRecord) -> int:
+def task_key_of(key: bytes, dead: DeadRecord) -> int:
     """Return the task key of a dead record, or 0 if the record is not a task."""
-    return _task(StoredRecord(0, 0, 0, key, b""), dead)[0]
+    return _decode_task(StoredRecord(0, 0, 0, key, b""), dead)[0]
 
 
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     """Return the envelope of a new task that retries the dead task `key`."""
-    options = {name: value for name, value in envelope.options.items() if name not in PAST_OPTIONS}
-    # A rename of the handler has overwritten the guarantee. Restore the one that the submit asked for, if any.
+    options = {name: value for name, value in envelope.options.items() if name not in OPTIONS_NOT_RETRIED}
+    # A rename of the handler overwrites the delivery guarantee, and saves the submitted one, if any, as `ASKED`.
     if ASKED in envelope.options:
         options = {name: value for name, value in options.items() if name != GUARANTEE}
         options |= {GUARANTEE: envelope.options[ASKED]} if envelope.options[ASKED] else {}
@@ -144,28 +149,31 @@ def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     )
 
 
-def starts(places: Mapping[int, tuple[int, int] | None], named: list[tuple[int, int]]) -> dict[int, int] | None:
+def first_offsets(
+    key_positions: Mapping[int, tuple[int, int] | None], named_positions: list[tuple[int, int]]
+) -> dict[int, int] | None:
     """Return the offset at which to start the search in each partition, or None if all records must be searched.
 
-    `places` has the partition and offset of each requested key, where known. `named` are the requested places.
+    A position is a (partition, offset) pair. `key_positions` has the position of each key that the query names, or None
+    if it is unknown. `named_positions` are the places that the query names, parsed.
     """
     first: dict[int, int] = {}
-    for place in (*places.values(), *named):
-        if place is None:
+    for position in (*key_positions.values(), *named_positions):
+        if position is None:
             return None
-        partition, offset = place
+        partition, offset = position
         first[partition] = min(first.get(partition, offset), offset)
     return first
 
 
-def _key(record: StoredRecord) -> int:
+def _key_or_zero(record: StoredRecord) -> int:
     try:
         return decode_key(record.key)
     except RecordError:
         return 0
 
 
-def _task(record: StoredRecord, dead: DeadRecord) -> tuple[int, Envelope | None]:
+def _decode_task(record: StoredRecord, dead: DeadRecord) -> tuple[int, Envelope | None]:
     """Return the key and envelope of a dead record, or `(0, None)` if it is not a task."""
     try:
         return decode_key(record.key), decode_envelope(dead.value)

@@ -1,12 +1,14 @@
 """Explains a task's state in sentences, such as why it has not run or ran twice, for `quorate explain`.
 
-Each sentence has a machine-readable *code*. The first says where the task is. The others give further obstacles and
-advice.
+The node that answers collects what it knows in `TaskFacts`, and `explain` turns that into sentences, each with a
+machine-readable *code*. The first sentence says where the task is. The others give further obstacles and advice.
 
-A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`. The *executor* is
-the part of a node that runs the tasks that were *dispatched* to it. A task is *in doubt* when an operator must decide
-whether it took effect. A *delay tier* is a topic in which delayed tasks wait. Tasks that share an *order key* run one
-at a time.
+A task, identified by its integer *key*, first waits in Kafka. Delayed tasks have separate topics there, the
+*delay tiers*. A task that is due is *dispatched* to a node's *executor*, which queues it until a worker is free.
+Workers are divided into *lanes*, one for each class of tasks with similar cost, such as `cpu-short`.
+
+Tasks that share an *order key* run one at a time. A task is *in doubt* when an operator must decide whether it took
+effect.
 """
 
 from __future__ import annotations
@@ -34,24 +36,24 @@ class TaskFacts:
 
     Attributes:
         handler: Empty if the task's record was not found.
-        envelope: The record of an unfinished task, if it was found.
+        envelope: The content of an unfinished task's Kafka record, if it was found.
         overdue_ms: The due time of a task that is still in a delay tier although that time has passed, or 0.
         lane: The lane in which it waits, or "" if unknown.
-        paused: The pauses of its handler and lane.
-        purged: The purges of its handler and lane.
+        paused: The operators' commands that have paused its handler or lane.
+        purged: The operators' commands that have dropped the queued tasks of its handler or lane.
         is_handler_known: Whether some node has its handler.
-        place: Its position in this node's executor, if it was dispatched here.
+        in_executor: Its state in this node's executor, queued or running, if it was dispatched here.
         handler_here: Its handler's state in this node's executor, if the task has not been dispatched.
-        dispatched: How many tasks of its handler are dispatched in the cluster.
+        dispatched_count: How many tasks of its handler are dispatched in the cluster.
         lane_here: The load of its lane on this node.
         backlog: The backlog of its lane in the cluster.
-        is_whole: Whether the search for its record finished in time.
-        since_ms: Since when it has been in doubt.
+        is_search_complete: Whether the search for its record finished in time.
+        in_doubt_since_ms: Since when it has been in doubt.
         runs: Its past runs, newest first.
-        total: Its handler's cluster-wide concurrency limit, or 0.
-        rate: Its handler's cluster-wide limit of starts per minute, or 0.
-        each_tenant: Its handler's concurrency limit per tenant, or 0 if there is none or the task has no tenant.
-        longest: The longest-running task in its lane on this node.
+        cluster_limit: Its handler's cluster-wide concurrency limit, or 0.
+        rate_limit: Its handler's cluster-wide limit of starts per minute, or 0.
+        tenant_limit: Its handler's concurrency limit per tenant, or 0 if there is none or the task has no tenant.
+        longest_running: The longest-running task in its lane on this node.
         waits_for: The first unfinished task with its order key, unless that is the task itself.
         predecessors: How many unfinished tasks with its order key come before it.
     """
@@ -66,19 +68,19 @@ class TaskFacts:
     paused: Sequence[Change] = ()
     purged: Sequence[Change] = ()
     is_handler_known: bool = True
-    place: TaskPlace | None = None
+    in_executor: TaskPlace | None = None
     handler_here: TaskPlace | None = None
-    dispatched: int = 0
+    dispatched_count: int = 0
     lane_here: LaneStatistics | None = None
     backlog: LaneBacklog | None = None
     has_leader: bool = True
-    is_whole: bool = True
-    since_ms: int = 0
+    is_search_complete: bool = True
+    in_doubt_since_ms: int = 0
     runs: Sequence[RunView] = ()
-    total: int = 0
-    rate: int = 0
-    each_tenant: int = 0
-    longest: RunningTask | None = None
+    cluster_limit: int = 0
+    rate_limit: int = 0
+    tenant_limit: int = 0
+    longest_running: RunningTask | None = None
     waits_for: TaskStatus | None = None
     predecessors: int = 0
 
@@ -101,7 +103,7 @@ class _Explainer:
                 yield "unknown", status.error or "no task has this key: the key was never issued"
                 return
             case TaskState.DONE:
-                yield "done", "the task succeeded" + self._last_run(RunState.DONE)
+                yield "done", "the task succeeded" + self._last_run_text(RunState.DONE)
             case TaskState.DEAD:
                 yield from self._dead()
             case TaskState.CANCELLED:
@@ -109,10 +111,12 @@ class _Explainer:
             case TaskState.EXPIRED:
                 yield (
                     "expired",
-                    "the task expired" + self._last_run(RunState.EXPIRED) + " before it could start, and will not run",
+                    "the task expired"
+                    + self._last_run_text(RunState.EXPIRED)
+                    + " before it could start, and will not run",
                 )
             case TaskState.IN_DOUBT:
-                since = f" since {self._at(facts.since_ms)}" if facts.since_ms else ""
+                since = f" since {self._format_time(facts.in_doubt_since_ms)}" if facts.in_doubt_since_ms else ""
                 yield (
                     "in-doubt",
                     f"the task {'has been' if since else 'is'} in doubt{since}: "
@@ -133,11 +137,11 @@ class _Explainer:
         is_due = status.due_ms <= facts.now_ms
         if status.state is TaskState.RETRYING:
             why = f": {_first_line(status.error)}" if status.error else ""
-            then = "" if is_due else f". The next attempt is at {self._at(status.due_ms)}"
+            then = "" if is_due else f". The next attempt is at {self._format_time(status.due_ms)}"
             yield "retrying", f"attempt {status.attempt} failed{why}{then}"
         elif not is_due:
             then = "will run" if status.when_due == WhenDue.RUN else "will be queued in its lane"
-            yield "delayed", f"the task is delayed and {then} at {self._at(status.due_ms)}"
+            yield "delayed", f"the task is delayed and {then} at {self._format_time(status.due_ms)}"
         obstacles = list(self._obstacles())
         yield from obstacles
         if is_due and not obstacles:
@@ -163,7 +167,7 @@ class _Explainer:
             kind, name = one.subject.kind, one.subject.name
             yield (
                 f"{kind}-paused",
-                f"{kind} {name!r} was paused by {one.who} at {self._at(one.at_ms)}: resume it with `quorate resume {one.subject}`",
+                f"{kind} {name!r} was paused by {one.who} at {self._format_time(one.at_ms)}: resume it with `quorate resume {one.subject}`",
             )
         if facts.handler and not facts.is_handler_known:
             yield (
@@ -171,7 +175,7 @@ class _Explainer:
                 f"no node has a handler {facts.handler!r}: deploy it, or send its tasks to another handler with "
                 f"`quorate handlers rename {facts.handler} NEW`",
             )
-        if facts.each_tenant and status.state is TaskState.WAITING and status.due_ms <= facts.now_ms:
+        if facts.tenant_limit and status.state is TaskState.WAITING and status.due_ms <= facts.now_ms:
             yield self._tenant_limit()
         elif status.state is TaskState.WAITING and status.attempt:
             where = f"on {status.node}" if status.node else "on a node that is gone"
@@ -186,7 +190,7 @@ class _Explainer:
         return (
             "tenant-limit",
             f"the task is waiting for other tasks of its tenant: handler {facts.handler!r} has a concurrency limit of "
-            f"{facts.each_tenant} per tenant (see `quorate limit list`)",
+            f"{facts.tenant_limit} per tenant (see `quorate limit list`)",
         )
 
     def _queued(self) -> tuple[str, str]:
@@ -195,7 +199,7 @@ class _Explainer:
         if facts.overdue_ms:
             return (
                 "overdue",
-                f"the task has been due since {self._at(facts.overdue_ms)}, but is still in a delay topic. If this lasts, "
+                f"the task has been due since {self._format_time(facts.overdue_ms)}, but is still in a delay topic. If this lasts, "
                 "the node that owns its partition is behind, restarting or unable to reach Kafka (see `quorate nodes`)",
             )
         if facts.lane and facts.backlog is not None:
@@ -206,11 +210,11 @@ class _Explainer:
             if backlog.records > 1:
                 return (
                     "lane-full",
-                    f"the task is queued in lane {facts.lane} with {backlog.records - 1} other tasks{work}{self._longest()}. "
+                    f"the task is queued in lane {facts.lane} with {backlog.records - 1} other tasks{work}{self._longest_running_text()}. "
                     "`quorate lanes` shows the backlog; add nodes or workers to reduce it",
                 )
             return "next", f"the task is next in lane {facts.lane} and should start shortly"
-        if not facts.is_whole:
+        if not facts.is_search_complete:
             return (
                 "not-found",
                 "the task is waiting, but the backlog is too large to find its record in time: try again",
@@ -224,11 +228,11 @@ class _Explainer:
     # -- dispatched tasks
 
     def _dispatched(self) -> Iterator[tuple[str, str]]:
-        status, place = self._facts.status, self._facts.place
+        status, in_executor = self._facts.status, self._facts.in_executor
         where = f"on {status.node}" if status.node else "on a node"
-        if place is None:
+        if in_executor is None:
             yield "running", f"the task is running or queued {where}"
-        elif place.running_s is not None:
+        elif in_executor.running_s is not None:
             progress = status.progress
             progress_text = (
                 f"; progress: {progress.done:g}"
@@ -237,21 +241,21 @@ class _Explainer:
                 if progress
                 else ""
             )
-            process = f" in process {place.pid}" if place.pid else ""
+            process = f" in process {in_executor.pid}" if in_executor.pid else ""
             yield (
                 "running",
-                f"the task has been running {where}{process} for {_duration(place.running_s)}{progress_text.rstrip()}",
+                f"the task has been running {where}{process} for {_duration(in_executor.running_s)}{progress_text.rstrip()}",
             )
         else:
-            yield from self._in_queue(place, where)
+            yield from self._in_queue(in_executor, where)
 
-    def _in_queue(self, place: TaskPlace, where: str) -> Iterator[tuple[str, str]]:
+    def _in_queue(self, in_executor: TaskPlace, where: str) -> Iterator[tuple[str, str]]:
         """Explain a task that is queued in this node's executor."""
         facts = self._facts
         if facts.paused:
             yield from self._obstacles()
             return
-        if limit := self._handler_limit(place):
+        if limit := self._handler_limit(in_executor):
             yield "handler-limit", f"the task is queued {where}: {limit}"
             return
         lane = facts.lane_here
@@ -266,17 +270,20 @@ class _Explainer:
             if lane is None
             else f": its lane has {lane.slots} worker slots, with {lane.running} tasks running and {lane.queued} queued"
         )
-        yield "lane-full", f"the task is queued {where}{others}{self._longest() if lane else ''}"
+        yield "lane-full", f"the task is queued {where}{others}{self._longest_running_text() if lane else ''}"
 
     def _handler_limit(self, here: TaskPlace | None) -> str:
         """Describe the limit that holds back the handler's tasks, or return "" if none does."""
         facts = self._facts
         running = here.handler_running if here else 0
-        # `handler_max` is 0 both without a limit and while this node has no share of a cluster-wide one.
+        # `handler_max` is the handler's concurrency limit on this node. It is 0 if there is no limit, but also while
+        # the other nodes hold all of a cluster-wide limit.
         is_full = here.handler_max <= running if here else False
-        if facts.total and (facts.dispatched >= facts.total or (is_full and (running or facts.place))):
+        if facts.cluster_limit and (
+            facts.dispatched_count >= facts.cluster_limit or (is_full and (running or facts.in_executor))
+        ):
             return (
-                f"handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.total} "
+                f"handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.cluster_limit} "
                 f"(see `quorate limit list`), with {running} running on this node"
             )
         if here and here.handler_max and is_full:
@@ -284,20 +291,20 @@ class _Explainer:
                 f"handler {facts.handler!r} has reached its concurrency limit on this node, "
                 f"with {running} running (see its `max_running` option and `quorate limit list`)"
             )
-        if facts.rate:
-            return f"handler {facts.handler!r} has a cluster-wide rate limit of {facts.rate} per minute (see `quorate limit list`)"
+        if facts.rate_limit:
+            return f"handler {facts.handler!r} has a cluster-wide rate limit of {facts.rate_limit} per minute (see `quorate limit list`)"
         return ""
 
-    def _longest(self) -> str:
+    def _longest_running_text(self) -> str:
         """Return a sentence to append about the lane's longest-running task, or ""."""
-        one = self._facts.longest
+        one = self._facts.longest_running
         return f". The longest-running task is {one.handler} {one.key} ({_duration(one.running_s)})" if one else ""
 
     # -- finished tasks
 
     def _dead(self) -> Iterator[tuple[str, str]]:
         status = self._facts.status
-        died = self._last_run(RunState.DEAD, RunState.ABANDONED)
+        died = self._last_run_text(RunState.DEAD, RunState.ABANDONED)
         yield "dead", f"the task failed permanently{died}: {_first_line(status.error)}"
         yield (
             "advice",
@@ -307,24 +314,27 @@ class _Explainer:
     def _cancelled(self) -> Iterator[tuple[str, str]]:
         purge = next((one for one in self._facts.purged if one.at_ms >= self._facts.submitted_ms > 0), None)
         if purge is None:
-            yield "cancelled", "the task was cancelled" + self._last_run(RunState.CANCELLED)
+            yield "cancelled", "the task was cancelled" + self._last_run_text(RunState.CANCELLED)
         else:
-            yield "purged", f"{purge.who} purged {purge.subject} at {self._at(purge.at_ms)}, before the task ran"
+            yield (
+                "purged",
+                f"{purge.who} purged {purge.subject} at {self._format_time(purge.at_ms)}, before the task ran",
+            )
 
-    def _last_run(self, *states: RunState) -> str:
+    def _last_run_text(self, *states: RunState) -> str:
         """Return " at TIME on NODE after DURATION" for the newest run in one of these states, or ""."""
         run = next((run for run in self._facts.runs if run.state in states), None)
         if run is None:
             return ""
         took = f" after {_duration(run.run_s)}" if run.run_s else ""
-        return f" at {self._at(run.ended_ms)} on {run.node}{took}"
+        return f" at {self._format_time(run.ended_ms)} on {run.node}{took}"
 
     def _repeated_runs(self) -> Iterator[tuple[str, str]]:
         """Explain repeated runs: duplicate completions, attempts without an outcome, and earlier failures."""
         runs = [run for run in reversed(self._facts.runs) if run.attempt]
         ends = [run for run in runs if run.state == RunState.DONE]
         if len(ends) > 1:
-            text = " and ".join(f"at {self._at(run.ended_ms)} on {run.node}" for run in ends)
+            text = " and ".join(f"at {self._format_time(run.ended_ms)} on {run.node}" for run in ends)
             yield (
                 "ran-twice",
                 f"the task ran to completion {len(ends)} times, {text}: the first node was stopped or disconnected before "
@@ -348,7 +358,7 @@ class _Explainer:
 
     # -- formatting
 
-    def _at(self, at_ms: int) -> str:
+    def _format_time(self, at_ms: int) -> str:
         """Format a local time, with the date unless it is today, and with the remaining time if it is in the future."""
         at = datetime.fromtimestamp(at_ms / 1000, UTC).astimezone(self._zone)
         today = datetime.fromtimestamp(self._facts.now_ms / 1000, UTC).astimezone(self._zone).date()

@@ -1,15 +1,16 @@
-"""A node's index of task results: the newest values, the locations of older ones, and the expired keys.
+"""A node's in-memory index of task results, which says for each task where its result is, or that it has expired.
 
-Results are records in a Kafka topic. A *key* is a task's integer ID, and it is *executed* once the cluster has recorded
-the task as finished.
+Results are records in a Kafka topic, and are available for `ttl_s`. Each belongs to a *key*, the task's integer ID. The
+index caches the newest values. For the older ones, it remembers only which *chunk* (a short range of offsets) contains
+the key. That costs a few bytes per key, and the caller reads the chunk from Kafka.
 
-Results are available for `ttl_s`. The newest values are cached. For the others, the index stores which *chunk* of the
-topic contains them, at a few bytes per key, and a lookup reads that chunk.
+A task that returns None stores no result. So if a task has finished, the whole topic has been indexed, and the index
+does not have the key, the caller concludes that the result is None. An expired result must never be mistaken for that,
+so the index keeps the expired keys in a bitmap, and reports them as *gone*.
 
-A task that returns None stores no result. That outcome is inferred when the key is executed, all acknowledged records
-have been read, and the index does not have the key. An expired result must never be mistaken for None, so expired keys
-are kept in a bitmap. The *floor*, a key above all of them, is periodically written to the topic. A node that starts
-after Kafka has deleted those records then reports missing results below the floor as gone.
+A node that starts later cannot rebuild that bitmap, because Kafka has deleted the records. Nodes therefore periodically
+write their *floor* to the topic: a key above all keys whose results are gone. The new node passes such a floor to
+`assume_gone_below`, and then reports every missing result below it as gone.
 """
 
 from __future__ import annotations
@@ -26,14 +27,14 @@ VALUES_BYTES_MAX = 64 * 1024 * 1024
 CHUNK_RECORDS = 1_000  # a lookup reads a whole chunk, which takes tens of milliseconds
 CHUNK_BYTES = 2 * 1024 * 1024  # keeps that time short for large results
 RECORDS_MAX = 10_000_000  # at about 3 bytes each; beyond this, the oldest results expire early
-SLACK_MIN_S = 600.0
-CHUNK_SLACKS = 8  # a chunk expires as a whole, so it spans at most the slack divided by this
+SLACK_MIN_S = 600.0  # see `slack_s`
+CHUNKS_PER_SLACK = 8  # a chunk expires as a whole, so it may cover only this fraction of `slack_s`
 
 Item = TypeVar("Item")
 
 
 def slack_s(ttl_s: float) -> float:
-    """Return how long Kafka keeps expired results, to allow for clock skew and for the floor to be written first."""
+    """Return how much longer than `ttl_s` Kafka keeps results, to allow for clock skew and for writing the floor."""
     return max(SLACK_MIN_S, ttl_s / 8)
 
 
@@ -114,21 +115,22 @@ class ResultIndex:
     """
 
     def __init__(self, ttl_s: float, *, chunk_records: int = CHUNK_RECORDS, records_max: int = RECORDS_MAX) -> None:
-        self._ttl_ms, self._chunk_ms = int(ttl_s * 1000), int(slack_s(ttl_s) * 1000) // CHUNK_SLACKS
+        self._ttl_ms, self._chunk_duration_ms = int(ttl_s * 1000), int(slack_s(ttl_s) * 1000) // CHUNKS_PER_SLACK
         self._chunk_records, self._records_max = chunk_records, records_max
+        # The cached values, each with the time at which it was stored.
         self._values: BoundedCache[tuple[int, bytes]] = BoundedCache(
             lambda item: len(item[1]), items_max=VALUES_MAX, bytes_max=VALUES_BYTES_MAX
         )
         self._open: dict[int, _OpenChunk] = {}  # by partition
-        self._chunks: deque[_Chunk] = deque()
-        self._records = 0
-        self._gone = BitMap64()
-        self._unread_below = 0
+        self._chunks: deque[_Chunk] = deque()  # in the order in which they were closed
+        self._record_count = 0
+        self._gone_keys = BitMap64()
+        self._assumed_gone_below = 0
         self.floor = 0
 
     def __len__(self) -> int:
         """Return the number of indexed records."""
-        return self._records
+        return self._record_count
 
     def has_expired(self, at_ms: int, now_ms: int) -> bool:
         return at_ms + self._ttl_ms <= now_ms
@@ -140,7 +142,7 @@ class ResultIndex:
             return
         self._values.put(key, (at_ms, value))
         chunk = self._open.get(partition)
-        if chunk is not None and at_ms - chunk.oldest_ms > self._chunk_ms:
+        if chunk is not None and at_ms - chunk.oldest_ms > self._chunk_duration_ms:
             self._close(partition)
             chunk = None
         if chunk is None:
@@ -148,15 +150,15 @@ class ResultIndex:
         chunk.keys.append(key)
         chunk.stop, chunk.newest_ms = offset + 1, max(chunk.newest_ms, at_ms)
         chunk.size_bytes += len(value)
-        self._records += 1
+        self._record_count += 1
         if len(chunk.keys) >= self._chunk_records or chunk.size_bytes >= CHUNK_BYTES:
             self._close(partition)
-            while self._records > self._records_max:
+            while self._record_count > self._records_max:
                 self._drop_chunk()
 
     def assume_gone_below(self, floor: int) -> None:
         """Record that results of keys below `floor` may have been deleted before this node could read them."""
-        self._unread_below = max(self._unread_below, floor)
+        self._assumed_gone_below = max(self._assumed_gone_below, floor)
         self.floor = max(self.floor, floor)
 
     def find(self, key: int, now_ms: int) -> Found:
@@ -166,7 +168,7 @@ class ResultIndex:
             at_ms, value = cached
             return Found(is_gone=True) if self.has_expired(at_ms, now_ms) else Found(value)
         spans = tuple(self._spans(key))
-        return Found(spans=spans, is_gone=not spans and (key in self._gone or key < self._unread_below))
+        return Found(spans=spans, is_gone=not spans and (key in self._gone_keys or key < self._assumed_gone_below))
 
     def expire(self, now_ms: int) -> None:
         """Drop the cached values and the chunks that have expired."""
@@ -190,14 +192,14 @@ class ResultIndex:
         chunk = self._open.pop(partition)
         span = Span(partition, chunk.first, chunk.stop)
         keys = BitMap64(chunk.keys)
-        self._records -= len(chunk.keys) - len(keys)  # a task that ran twice has two records
+        self._record_count -= len(chunk.keys) - len(keys)  # a task that ran twice has two records
         self._chunks.append(_Chunk(span, chunk.newest_ms, keys))
 
     def _drop_chunk(self) -> None:
         chunk = self._chunks.popleft()
-        self._records -= len(chunk.keys)
+        self._record_count -= len(chunk.keys)
         self._mark_gone(chunk.keys)
 
     def _mark_gone(self, keys: BitMap64) -> None:
-        self._gone |= keys
+        self._gone_keys |= keys
         self.floor = max(self.floor, keys.max() + 1)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from pyroaring import BitMap64
 
-from quorate.cluster.engine.outcomes.dead_search import is_task
+from quorate.cluster.engine.outcomes.dead_search import task_key_of
 from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement
 
 PLACES_MAX = 100_000  # settled records that are not tasks; beyond this, an old one may be listed again
@@ -30,7 +30,7 @@ class SettledDead:
             key = b""  # too long for a task key
         match one:
             case DeadRecord():
-                if task_key := is_task(key, one):
+                if task_key := task_key_of(key, one):
                     self._dead.add(task_key)
             case Settlement(place=place):
                 if (number := int.from_bytes(key, "big")) in self._dead:

@@ -1,12 +1,16 @@
 """The replicated table of what operators changed: limits, pauses, purges, drained nodes and renamed handlers.
 
-A purge drops what was submitted up to the proposer's wall clock, as recorded in the log entry, so all nodes agree on
-it. A proposer with a wrong clock purges too little or too much. The state is immutable, so any thread may read it.
+The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
+`freeze` to write a snapshot, and `load` to restore one. The state is immutable, so any thread may read it.
 
-The ledger (the state that Raft replicates) calls `apply` for each committed command, `freeze` to write a snapshot, and
-`load` to restore one. A *subject* is what a change applies to, such as a handler or a *lane* (a class of tasks with
-similar cost). *Typed* commands and rows have the current format; those of version 0.2 encode the subject in a string
-(`legacy_limits.py`).
+Each command is a `Change`: a verb, such as set or pause, applied to a *subject*. A subject is, for example, a handler,
+or a *lane* (a class of tasks with similar cost). The table keeps the changes that are in force, and a short history.
+
+A *purge* drops the tasks that were submitted before it. Its time is the wall clock of the node that proposed it, as
+recorded in the Raft log, so all nodes agree on it. If that clock is wrong, too few or too many tasks are dropped.
+
+Commands and snapshots have two formats. The current, *typed* one has separate fields for the subject's kind and name.
+The format of version 0.2 encodes both in one string (`legacy_limits.py`).
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ from quorate.cluster.engine.tables.limit_commands import (
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane, Limits
 
-SUBJECTS_MAX = 1000  # for limits, for purges, and for pauses, drains and renames together
+SUBJECTS_MAX = 1000  # in each of three groups: limits; purges; and pauses, drains and renames together
 HISTORY_MAX = 200
 
 
@@ -40,8 +44,8 @@ class LimitsState:
     """The limits, pauses, purges, drains and renames in force, each with the change that caused it.
 
     Attributes:
-        number: The number of changes since the cluster was created.
-        numbers: The numeric limits.
+        number: The count of changes since the cluster was created. The newest change has this number.
+        numbers: The numeric limits, each as the change that set it.
         drains: The drained nodes, which accept no tasks.
         history: The most recent changes, oldest first.
         renames: By old and new name. Two nodes can rename one handler concurrently, so an old name may occur twice.
@@ -107,7 +111,8 @@ class LimitsTable:
     """
 
     name = "limits"
-    # Typed rows need no new version. They are flagged, and 0.2 refuses their snapshots because of the cluster version.
+    # The typed format did not need a new table version: a snapshot says which format it has, and nodes of version 0.2
+    # refuse such a snapshot anyway, because of its cluster version.
     version = 1
     opcodes = (legacy_limits.OPCODE, OPCODE)
 

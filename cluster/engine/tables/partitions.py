@@ -1,11 +1,15 @@
-"""The replicated table that assigns partition numbers to sessions.
+"""The replicated table that decides which node reads which Kafka partitions.
 
-A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. The owner of
-*number* 3 reads partition 3 of the task topic and of every delay topic. A *grant* is one period of such ownership. The
-ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one.
+The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
+`freeze` to write a snapshot, and `load` to restore one. A node appears here as its *session*, a numbered membership
+that lasts while the node renews its lease.
 
-Sessions volunteer, and every command ends with a rebalance. A number changes hands only when its owner has released
-it, has been evicted, or has lost its session. Each grant has a new epoch.
+The table assigns partition *numbers*: the owner of number 3 reads partition 3 of the task topic and of every delay
+topic. One period of such ownership is a *grant*, and each grant of a number has a new epoch.
+
+Sessions *volunteer* to own numbers, and every command ends with a rebalance among the volunteers. The rebalance never
+takes a number away. It asks the owner to *hand over*: to save its progress and then *release* the number. An owner
+loses a number without a handover only if its session ends, or if `evict_command` names it.
 
 Ownership decides only who reads a partition. An evicted node may keep reading until it learns of the eviction. The
 ledger's records of running and finished tasks, not this table, prevent a task from taking effect twice.
@@ -48,7 +52,8 @@ class Offer(NamedTuple):
     """The terms on which a session volunteers.
 
     Attributes:
-        is_drained: The session gets numbers only if all volunteers are drained.
+        is_drained: An operator has told the node to accept no tasks. It gets numbers only if all volunteers
+            are drained.
         has_trouble: The session cannot read from Kafka. This only informs the other nodes.
     """
 

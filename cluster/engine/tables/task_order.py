@@ -1,18 +1,21 @@
 """The replicated table that decides in which order the tasks of an order key run.
 
-Tasks that share an *order key*, a value that the user chooses, run one at a time. A task's own *key* is its integer ID,
-and it is *executed* once the task has finished. The ledger (the state that Raft replicates) calls `apply` for each
-committed command, `freeze` to write a snapshot, and `load` to restore one.
+Tasks that share an *order key*, a value that the user chooses, run one at a time. Kafka cannot provide this order,
+because such tasks may lie in any partition, and retries move their records. So this table keeps a list of tasks for
+each order key, and a task may start when all tasks before it have finished.
 
-For each *order* (the digest of an order key), it lists the keys of the tasks. A task may start when every key before it
-is executed. Kafka cannot provide this order, because retries and copies move records, and a key's tasks lie in any
-partition.
+In the code, `order` is the integer digest of an order key, and `key` is always a task's own integer ID. A key is
+*executed* once its task has finished.
 
-A submit *appends* its key, stores its record, and then *confirms* the key. Only a confirmed key may start. So a key
-that stays unconfirmed, because its submitter has died, can be *skipped* without ever running beside its successor.
-Confirming a key that is not listed appends it, so a stored task still runs even if the ledger was lost.
+A submit *appends* its key, stores its record in Kafka, and then *confirms* the key. Only a confirmed key may start. If
+the submitter dies in between, the unconfirmed key is eventually *skipped*. That is safe, because its task cannot be
+running. Confirming a key that is not listed appends it, so a stored task still runs even if the table was lost.
 
-Nothing is ever inserted before a key. A replica that lags may therefore delay a task, but cannot start one early.
+Keys are added only at the end of a list. A node with an outdated copy of the table may therefore delay a task, but
+cannot start one early.
+
+The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
+`freeze` to write a snapshot, and `load` to restore one.
 """
 
 from __future__ import annotations
@@ -30,8 +33,8 @@ from quorate.consensus.ledger.packed_map import PackedMap
 OPCODE = 72
 PAIRS_MAX = 2000  # per command, at 18 bytes each
 TASKS_PER_ORDER_MAX = 10_000  # every change copies the order's list
-TASKS_MAX = 2_000_000  # this also bounds the records that the owners hold back
-COMPACTIONS_MAX = 8  # per command, at about 2 ms each
+TASKS_MAX = 2_000_000  # in all lists together; this also bounds the records that nodes keep waiting for their turn
+COMPACTIONS_MAX = 8  # how many full lists one command may clear of all executed keys, at about 2 ms each
 UNCONFIRMED_MAX = 50_000
 
 Pair = tuple[int, int]  # an order, and the key of one of its tasks
@@ -64,8 +67,8 @@ class OrderTable:
 
     Attributes:
         tasks: The number of listed keys.
-        number: The number of changes so far.
-        oldest_unconfirmed: The earliest change that left a key unconfirmed, or 0 if all keys are confirmed.
+        number: The number of commands applied so far. Each is a *change*, identified by this count.
+        oldest_unconfirmed: The change that appended the oldest unconfirmed key, or 0 if all keys are confirmed.
     """
 
     name = "task_order"
@@ -73,7 +76,7 @@ class OrderTable:
     opcodes = (OPCODE,)
 
     def __init__(self) -> None:
-        self._lists: PackedMap[int] = PackedMap()
+        self._lists: PackedMap[int] = PackedMap()  # by order, the bytes of its `KeyList`
         self._unconfirmed: dict[Pair, int] = {}  # the change that last appended each, oldest first
         self.tasks = self.number = self.oldest_unconfirmed = 0
 
@@ -99,10 +102,10 @@ class OrderTable:
             case [int(), "append", list(pairs)] if _are_pairs(pairs):
                 if len(self._unconfirmed) >= UNCONFIRMED_MAX:
                     raise CommandRefused(f"{UNCONFIRMED_MAX} ordered tasks are already waiting to be stored in Kafka")
-                for order, listed, keys in self._editing(pairs, context):
+                for order, listed, keys in self._edit_lists(pairs, context):
                     refused += self._append(order, listed, keys)
             case [int(), "confirm", list(pairs)] if _are_pairs(pairs):
-                for order, listed, keys in self._editing(pairs, context):
+                for order, listed, keys in self._edit_lists(pairs, context):
                     self._confirm(order, listed, keys)
             case [int(), "remove", list(pairs)] if _are_pairs(pairs):
                 self._remove(pairs, context)
@@ -114,10 +117,12 @@ class OrderTable:
         self.oldest_unconfirmed = next(iter(self._unconfirmed.values()), 0)
         return refused
 
-    def _editing(self, pairs: Sequence[Pair], context: Context) -> Iterator[tuple[int, KeyList, dict[int, bool]]]:
-        """Yield each order, its list to change in place, and whether each of its given keys is executed.
+    def _edit_lists(self, pairs: Sequence[Pair], context: Context) -> Iterator[tuple[int, KeyList, dict[int, bool]]]:
+        """Group `pairs` by order, and let the caller edit the list of each order in turn.
 
-        Executed keys are first removed from the start of the list. The list is stored when the caller's loop continues.
+        Yields the order, its list, and its keys from `pairs`, each with whether it is executed. Executed keys have been
+        removed from the start of the list. The caller changes the list in place, and it is stored when the caller's
+        loop continues.
         """
 
         def are_executed(keys: Sequence[int]) -> list[bool]:
@@ -146,12 +151,14 @@ class OrderTable:
 
     def _append(self, order: int, listed: KeyList, keys: dict[int, bool]) -> list[int]:
         """Append the new keys as unconfirmed, and return those that do not fit."""
-        known = {key for key in keys if -key in listed}  # already appended, but still unconfirmed
-        new = [key for key, is_executed in keys.items() if not (is_executed or key in known or key in listed)]
+        already_appended = {key for key in keys if -key in listed}  # and still unconfirmed
+        new = [
+            key for key, is_executed in keys.items() if not (is_executed or key in already_appended or key in listed)
+        ]
         capacity = max(0, min(TASKS_PER_ORDER_MAX - len(listed), TASKS_MAX - self.tasks))
         listed.extend(-key for key in new[:capacity])
         # Insert each key at the end, so that a repeated submit restarts its wait and the oldest stays first.
-        for key in (*sorted(known), *new[:capacity]):
+        for key in (*sorted(already_appended), *new[:capacity]):
             self._forget_unconfirmed(order, [key])
             self._unconfirmed[order, key] = self.number + 1
         return new[capacity:]
@@ -165,7 +172,7 @@ class OrderTable:
         self._forget_unconfirmed(order, keys)
 
     def _remove(self, pairs: Sequence[Pair], context: Context) -> None:
-        for order, listed, keys in self._editing(pairs, context):
+        for order, listed, keys in self._edit_lists(pairs, context):
             for key in (*keys, *(-key for key in keys)):
                 if (index := listed.find(key)) is not None:
                     listed.delete(index, index + 1)

@@ -1,18 +1,20 @@
 """Reads the task topic for the thread that dispatches tasks, and saves that thread's progress in Kafka.
 
-The cluster *grants* this node partition numbers, and the node reads the partitions with those numbers, also in the
-*legacy topics* of older versions. A *checkpoint* is a list of a partition's unfinished offsets, stored in that
-partition so that its next owner need not scan it all. Progress is committed only once the *marks*, which record tasks
-as finished in the Raft-replicated ledger, are on disk. `log_events.py` defines the messages.
+Quorate assigns partitions itself, without a consumer group's rebalance. A *grant* lets this node read one partition
+number: of the task topic, and of any *legacy topics*, in which older versions stored tasks. The records go to the
+dispatching thread's `inbox`, as the events that `log_events.py` defines.
+
+The dispatching thread reports its progress with `save`. Progress is an offset to commit, and sometimes a *checkpoint*:
+a list of the partition's unfinished offsets, written to that partition so that its next owner need not scan it all.
+Neither is saved until the *ledger*, the state that Raft replicates, has the finished tasks on disk.
 
 Three threads have one consumer each, so that none waits for another's requests:
 
-- `log-scanner` reads the open partitions to their ends (`scanning.py`).
-- `log-rereader` reads ranges on request (`rereading.py`).
-- `log-keeper`, in this file, watches the topics, opens partitions (`opening.py`), commits and writes checkpoints
-  (`saving.py`), and deletes finished records.
-
-An idle node has neither the rereader nor the keeper's consumer.
+- The *scanner* reads the open partitions to their ends (`scanning.py`).
+- The *rereader* reads ranges on request (`rereading.py`). It exists only while there are requests.
+- The *keeper*, in this file, does the housekeeping. It watches the topics, finds where to start in newly granted
+  partitions (`opening.py`), saves progress (`saving.py`), and deletes finished records. While it is idle, it closes its
+  consumer and watches the topics with the `monitor`, a consumer that the node keeps open anyway.
 """
 
 from __future__ import annotations
@@ -47,15 +49,15 @@ from quorate.cluster.values.log.topics import delay_topic, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
 CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for a task's key
-BUSY_S = 0.01  # between two steps while a flush or commit is outstanding
-RETRY_S = 0.25
+SAVE_POLL_S = 0.01  # the keeper's pause while a ledger flush or a commit is outstanding
+RETRY_S = 0.25  # the pause after a failed request
 PROBE_EVERY_S = 2.0  # the interval of metadata requests for the task topic
-LIST_EVERY_S = 30.0  # lists all topics
-TROUBLE_AFTER_S = 6.0
-KEEPER_IDLE_S = 5.0
-MONITOR_WAIT_S = 0.1
-MONITOR_ASK_S = 0.5  # the heartbeat waits meanwhile
-STOP_S = 2.0
+LIST_EVERY_S = 30.0  # the interval of metadata requests for all topics
+TROUBLE_AFTER_S = 6.0  # a shorter outage is not reported
+KEEPER_IDLE_S = 5.0  # the keeper closes its consumer after this long without work
+MONITOR_WAIT_S = 0.1  # how long to wait for the monitor while another thread uses it
+MONITOR_TIMEOUT_S = 0.5  # for requests with the monitor; short, because the node's heartbeat needs it too
+STOP_S = 2.0  # how long the keeper tries to save the remaining progress when it stops
 
 _log = logging.getLogger(__name__)
 
@@ -67,7 +69,7 @@ class LogScanner:
         kafka: The Kafka cluster.
         prefix: The prefix of the topics.
         inbox: Receives the events.
-        flushes: Delays each commit until the ledger's marks are on disk.
+        flushes: Delays each commit until the ledger has the finished tasks on disk.
         producer: Writes checkpoints. It must use `acks=all`.
         failed: Called with the exception if one of the threads dies.
         kept_s: How long records stay in Kafka after their offset was committed.
@@ -92,13 +94,13 @@ class LogScanner:
         self._monitor = monitor
         self._kafka, self._flushes, self._producer = KafkaAccess.of(kafka), flushes, producer
         self._topic = self._group = tasks_topic(prefix)
-        self._topics, self._near_tier = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
+        self._topics, self._shortest_delay_topic = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
         self.partition_count = 0
-        self._counts: dict[str, int] = {}  # partition counts by topic
-        self._probe_s = self._list_s = 0.0  # when to next ask for the task topic, and for all topics
+        self._partition_counts: dict[str, int] = {}  # by topic
+        self._next_probe_at = self._next_list_at = 0.0  # when to ask for the task topic, and for all topics
         self._outage: tuple[float, str] | None = None  # since when, and why
-        self._retry_s: dict[PartitionId, float] = {}  # for partitions that could not be opened
-        self._checkpoints = 0
+        self._reopen_at: dict[PartitionId, float] = {}  # when to retry each partition that could not be opened
+        self._checkpoints_written = 0
         self._completed = CompletedRecords(kept_s)
         self._deleter = RecordDeleter(self._kafka)
         self._wake = threading.Event()
@@ -130,7 +132,7 @@ class LogScanner:
         """Replace the grants, by partition number. Partitions are opened and closed to match."""
         if grants != self._owned.grants:
             if grants.keys() - self._owned.grants.keys():
-                self._probe_s = self._list_s = 0.0  # topics or partitions may have been added
+                self._next_probe_at = self._next_list_at = 0.0  # topics or partitions may have been added
             self._owned.assign(grants)
             self._wake.set()
 
@@ -139,14 +141,14 @@ class LogScanner:
         return self._owned.has_released(number, epoch)
 
     def save(self, progress: Progress) -> None:
-        """Commit progress once the ledger's marks are on disk. Progress of a closed assignment is ignored."""
+        """Save progress after the ledger's next flush. It is ignored if the partition was closed in the meantime."""
         log = self._owned.logs.get((progress.partition.topic, progress.partition.number))
         if log is not None and log.partition == progress.partition:
             log.saved.add(progress, self._flushes.ticket(), time.monotonic())
             self._wake.set()
 
     def reread(self, request: Reread) -> None:
-        """Read records of any partition again. Exactly one `Fetched` follows, within a few seconds."""
+        """Read records of any partition again. The inbox gets exactly one `Fetched`, within a few seconds."""
         self._rereader.reread(request)
 
     @property
@@ -166,7 +168,7 @@ class LogScanner:
         return {
             "scanned_records": self._scan.records,
             "reread_bytes": self._rereader.read_bytes,
-            "checkpoints": self._checkpoints,
+            "checkpoints": self._checkpoints_written,
         }
 
     def _run_scanner(self) -> None:
@@ -178,15 +180,15 @@ class LogScanner:
         properties = RANGE_PROPERTIES | {"on_commit": self._on_commit, "error_cb": self._refusals}
         while not self._keeper.stopping.is_set():
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
-                self._work(consumer)
-            self._idle()
+                self._work_until_idle(consumer)
+            self._watch_while_idle()
         if self._has_unsaved():  # progress arrived just before the stop
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
-                self._work(consumer)
+                self._work_until_idle(consumer)
 
-    def _work(self, consumer: Consumer) -> None:
+    def _work_until_idle(self, consumer: Consumer) -> None:
         """Work until the keeper stops, or has had nothing to do for a while."""
-        opener, busy_s = Opener(self._kafka, self._group, consumer), time.monotonic()
+        opener, last_busy_at = Opener(self._kafka, self._group, consumer), time.monotonic()
         while not self._keeper.stopping.is_set():
             self._wake.clear()
             self._watch_topics(consumer, ASK_S)
@@ -194,29 +196,29 @@ class LogScanner:
             is_saving = self._save(consumer)
             self._delete_finished()
             if is_opening or is_saving or self._monitor is None or self._outage is not None:
-                busy_s = time.monotonic()
-            elif time.monotonic() >= busy_s + KEEPER_IDLE_S:
+                last_busy_at = time.monotonic()
+            elif time.monotonic() >= last_busy_at + KEEPER_IDLE_S:
                 return
-            wait_s = RETRY_S if is_opening else self._probe_s - time.monotonic()
+            wait_s = RETRY_S if is_opening else self._next_probe_at - time.monotonic()
             if not self._keeper.stopping.is_set():
-                self._wake.wait(BUSY_S if is_saving else wait_s)
+                self._wake.wait(SAVE_POLL_S if is_saving else wait_s)
         deadline = time.monotonic() + STOP_S
         while self._save(consumer) and time.monotonic() < deadline:
-            time.sleep(BUSY_S)
+            time.sleep(SAVE_POLL_S)
 
-    def _idle(self) -> None:
+    def _watch_while_idle(self) -> None:
         """Watch the topics with the monitor. Return on any wake-up, change or error, or when a commit is due."""
         while self._monitor is not None and not self._keeper.stopping.is_set():
-            if self._wake.wait(self._probe_s - time.monotonic()):
+            if self._wake.wait(self._next_probe_at - time.monotonic()):
                 return
-            counts = self._counts
+            counts = self._partition_counts
             try:
                 with self._monitor.use(MONITOR_WAIT_S) as consumer:
-                    self._watch_topics(consumer, MONITOR_ASK_S)
+                    self._watch_topics(consumer, MONITOR_TIMEOUT_S)
             except KafkaException:  # another thread has the monitor
-                if time.monotonic() >= self._probe_s + PROBE_EVERY_S:
+                if time.monotonic() >= self._next_probe_at + PROBE_EVERY_S:
                     return
-            if self._outage is not None or self._counts != counts or self._has_unsaved():
+            if self._outage is not None or self._partition_counts != counts or self._has_unsaved():
                 return
             self._delete_finished()
 
@@ -226,15 +228,17 @@ class LogScanner:
     def _watch_topics(self, consumer: Consumer, timeout_s: float) -> None:
         """Check that Kafka answers, and follow the creation, growth and deletion of topics."""
         now = time.monotonic()
-        if now < self._probe_s:
+        if now < self._next_probe_at:
             return
-        self._probe_s = now + PROBE_EVERY_S
+        self._next_probe_at = now + PROBE_EVERY_S
         try:
             topic = consumer.list_topics(self._topic, timeout=timeout_s).topics[self._topic]
-            is_changed = len(topic.partitions) != self._counts.get(self._topic, 0) or self._scan.missing.is_set()
-            if is_changed or now >= self._list_s:
+            is_changed = (
+                len(topic.partitions) != self._partition_counts.get(self._topic, 0) or self._scan.missing.is_set()
+            )
+            if is_changed or now >= self._next_list_at:
                 self._list_topics(consumer, timeout_s)
-                self._list_s = now + LIST_EVERY_S
+                self._next_list_at = now + LIST_EVERY_S
         except KafkaException:
             why = f"no Kafka broker answers at {self._kafka}"
         else:
@@ -242,37 +246,40 @@ class LogScanner:
                 self._outage = self._refusals.last = None
                 return
             why = self._keeper_errors.explain(topic.error)
-        since_s = now if self._outage is None else self._outage[0]
-        self._outage = since_s, why
-        self._probe_s = time.monotonic() + RETRY_S
+        since = now if self._outage is None else self._outage[0]
+        self._outage = since, why
+        self._next_probe_at = time.monotonic() + RETRY_S
 
     def _list_topics(self, consumer: Consumer, timeout_s: float) -> None:
         """Update the partition counts, and close the partitions that no longer exist."""
         self._scan.missing.clear()
         found = {name: len(each.partitions) for name, each in consumer.list_topics(timeout=timeout_s).topics.items()}
-        self._counts = {name: found[name] or self._counts.get(name, 0) for name in self._topics if name in found}
-        self.partition_count = max([found.get(self._near_tier, 0), *self._counts.values()])
+        self._partition_counts = {
+            name: found[name] or self._partition_counts.get(name, 0) for name in self._topics if name in found
+        }
+        self.partition_count = max([found.get(self._shortest_delay_topic, 0), *self._partition_counts.values()])
         for (topic, number), log in self._owned.logs.items():
-            if number >= self._counts.get(topic, 0):
+            if number >= self._partition_counts.get(topic, 0):
                 self._owned.close(log)
 
     @property
     def task_partitions(self) -> int:
         """The partition count of the task topic, or 0 while it is unknown."""
-        return self._counts.get(self._topic, 0)
+        return self._partition_counts.get(self._topic, 0)
 
     def _open_partitions(self, opener: Opener) -> bool:
         """Open the granted partitions of one topic, or retry one partition. Return whether any are still unopened."""
         grants, logs, now = self._owned.grants, self._owned.logs, time.monotonic()
         numbers = [number for number, grant in grants.items() if not grant.is_leaving]
-        wanted = [(topic, each) for topic, count in self._counts.items() for each in numbers if each < count]
+        wanted = [(topic, each) for topic, count in self._partition_counts.items() for each in numbers if each < count]
         unopened = [partition for partition in wanted if partition not in logs]
-        self._retry_s = {partition: at_s for partition, at_s in self._retry_s.items() if partition in unopened}
-        untried = [partition for partition in unopened if partition not in self._retry_s]
+        self._reopen_at = {partition: at for partition, at in self._reopen_at.items() if partition in unopened}
+        untried = [partition for partition in unopened if partition not in self._reopen_at]
         batch = [partition for partition in untried if partition[0] == untried[0][0]]  # those of the first topic
-        if not batch and self._retry_s:  # alone, so that a partition without a leader does not fail the others
-            oldest = min(self._retry_s, key=self._retry_s.__getitem__)
-            batch = [oldest] if now >= self._retry_s[oldest] else []
+        # Retry partitions one at a time, so that one without a leader does not fail the others.
+        if not batch and self._reopen_at:
+            oldest = min(self._reopen_at, key=self._reopen_at.__getitem__)
+            batch = [oldest] if now >= self._reopen_at[oldest] else []
         if batch:
             self._open(opener, batch, grants)
             self._wake.set()
@@ -284,7 +291,7 @@ class LogScanner:
             openings = opener.open(topic, [number for _, number in batch], may_be_truncated=may_be_truncated)
         except KafkaException as error:
             _log.info("partitions_not_opened topic=%s why=%s", topic, error)
-            self._retry_s |= dict.fromkeys(batch, time.monotonic() + RETRY_S)
+            self._reopen_at |= dict.fromkeys(batch, time.monotonic() + RETRY_S)
             self._scan.missing.set()  # a deleted topic can also show as a timeout
             return self._handle_error(error.args[0])
         self._rereader.drop_read_ahead()
@@ -300,7 +307,7 @@ class LogScanner:
         logs, now = self._owned.logs.values(), time.monotonic()
         for log in logs:
             if values := log.saved.take_flushed(self._flushes):
-                self._checkpoints += 1
+                self._checkpoints_written += 1
                 records = [(CHECKPOINT_KEY, value) for value in values]
                 topic, number = log.id
                 self._producer.send(topic, records, partial(_checkpoint_answered, log), number)
@@ -333,7 +340,8 @@ class LogScanner:
     def _delete_finished(self) -> None:
         """Delete the records whose offsets were committed at least `kept_s` ago."""
         now = time.monotonic()
-        verified = [log for log in self._owned.logs.values() if log.anchor is None]  # checked for truncation
+        # A partition has an `anchor` until the scanner has verified that Kafka did not truncate it.
+        verified = [log for log in self._owned.logs.values() if log.anchor is None]
         committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
         old = {key: offset for key, offset in self._completed.committed(committed, now).items() if key in committed}
         self._deleter.delete_below(old)

@@ -1,10 +1,12 @@
-"""Finds out where the scan of a partition starts: its committed offset, its checkpoint, and whether it was truncated.
+"""Finds out where this node starts to read a partition that it has just been given.
 
-A *checkpoint* is a list of a partition's unfinished offsets, stored in that partition so that its next owner need not
-scan it all. The commit's metadata holds a *pointer* to it.
+Reading normally starts at the committed offset. Two things can change that:
 
-A commit carries the highest leader epoch that its writer had read. A leader that truncates the log has a higher epoch,
-so a record below the committed offset that has a higher epoch is a new record, which no node has read.
+- The previous owner may have left a *checkpoint*: records in the partition that list the unfinished offsets below some
+  position. Reading then starts at that position. The commit's metadata holds a *pointer* to the checkpoint.
+- Kafka may have truncated the log in a leader change, and stored new records below the committed offset. Reading must
+  then start at the first of them. A commit carries the highest leader epoch that its writer had read, and the new
+  leader has a higher one, so the new records are those whose epoch is higher than the commit's.
 """
 
 from __future__ import annotations
@@ -76,7 +78,8 @@ class Opener:
     def open(self, topic: str, numbers: Sequence[int], *, may_be_truncated: bool) -> dict[int, Opening]:
         """Return the state of these partitions. Raises `KafkaException`.
 
-        Unless `may_be_truncated` is set, only an obvious truncation is found here, and any other by the scan.
+        The search for a truncation is made only if `may_be_truncated` is set, or if the log ends before the committed
+        offset. Any other truncation is noticed later, when the partition is read (`scanning.py`).
         """
         commits = _committed(self._consumer, topic, numbers)
         lows, ends = self._offsets(topic, numbers, OFFSET_BEGINNING), self._offsets(topic, numbers, OFFSET_END)
@@ -114,7 +117,10 @@ class Opener:
         return Opening(low, start, end, max(epoch, epoch_of(pieces[0])), checkpoint, pointer)
 
     def _epoch_at(self, partition: PartitionId, offset: int, end: int) -> int:
-        """Return the epoch of a record, or 0 if it has none. After a commit without an epoch (-1), all count as new."""
+        """Return the leader epoch of a record, or 0 if it has none.
+
+        A commit without an epoch has -1, so every record counts as newer than such a commit.
+        """
         record = next(self._ranges.read(partition, offset, end, time.monotonic() + ASK_S), None)
         if record is None:
             raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))

@@ -1,12 +1,14 @@
 """Shows other clusters that nodes are running on a topic prefix, so that they do not take over its topics.
 
-The *owner topic* records which cluster uses the prefix. A node's *entry* is `ID:BEAT`, where `BEAT` is a random
-value that changes with every heartbeat.
+Heartbeats write no records. They are stored in the metadata of a committed offset. The offset is that of the *owner
+topic*, which records which cluster uses the prefix, and the consumer group has the same name as that topic.
 
-Each node regularly commits an offset of the owner topic to the group of the same name, but writes no record. Commit
-metadata lists the entries of the running nodes. A node changes its own entry, drops entries that have been silent
-for `SILENCE_S`, and removes its entry when it stops. No clocks are compared. Concurrent commits can undo each other's
-change, which the next heartbeat repairs; an undone removal only makes a takeover wait for the silence.
+The metadata is a list with one *entry* per running node, of the form `ID:BEAT`. Every second, a node reads the list,
+gives its own entry a new random `BEAT`, and commits the list again. It leaves out the entries that it has not seen
+change for `SILENCE_S`, so no clocks are compared. A node that stops removes its own entry.
+
+Concurrent commits can undo each other's change. The next heartbeat repairs that. If a removal is undone, a cluster that
+wants to take over merely has to wait for `SILENCE_S`.
 """
 
 from __future__ import annotations
@@ -50,11 +52,12 @@ class Heartbeat:
     ) -> None:
         self._group, self._id = owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
         self.client = SharedConsumer(partial(_client, kafka, self._group))
-        self._first_seen: dict[str, float] = {}  # by entry of another node
+        self._first_seen: dict[str, float] = {}  # when each of the other nodes' entries was first read
         self._thread = WatchedThread("heartbeat", self._run, failed)
         self.start = self._thread.start
-        self.topic = self._group  # a node that may not use the owner topic sets the task topic instead
-        self.offset = 0  # the end of the owner topic as far as it is known, so that monitoring shows no lag
+        # The topic whose offset is committed. If ACLs forbid the owner topic, the caller sets this to the task topic.
+        self.topic = self._group
+        self.offset = 0  # the caller sets this to the end of the owner topic, so that monitoring shows no lag
 
     def stop(self) -> None:
         """Remove this node's entry, so that a takeover need not wait. It gives up soon if Kafka is unreachable."""
@@ -102,7 +105,7 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
             entries = _read(client, topics, within_s)[1]
             started_at = changed_at = read_at = time.monotonic()
             while entries and read_at - changed_at < SILENCE_S:
-                # A change proves that a node was running. It has `within_s` to stop or fall silent.
+                # A changed list proves that a node was running. Wait up to `within_s` for it to stop or fall silent.
                 if changed_at > started_at and read_at - started_at >= within_s:
                     return True
                 time.sleep(POLL_S)

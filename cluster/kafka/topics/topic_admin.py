@@ -1,5 +1,8 @@
 """Creates and configures a cluster's topics, and deletes records, with Kafka's admin client.
 
+`ensure_topics` creates the missing topics, and `repair_topics` corrects the settings of existing ones. Both take the
+wanted settings from `topic_rules.py`. Topics of tasks never expire, so `RecordDeleter` removes their finished records.
+
 In names, "copies" means replicas. Voters are the nodes that vote in Raft; their number determines how many partitions
 the task topic needs.
 """
@@ -26,13 +29,13 @@ from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import partitions_of
 
 COPIES_MAX = 3
-BROKERS_WITHIN_S = 15.0
+BROKERS_WITHIN_S = 15.0  # how long to wait for more brokers before creating topics
 LEADERS_EVERY_S = 60.0  # how often the partition leaders are looked up
-LEADERS_S = 0.5  # the metadata timeout; a skipped deletion is made up for later
-LEADERS_MAX_S = 4.0  # that timeout doubles up to this
-DELETED_S = 8.0  # the timeout of a deletion
-DELETER_KEPT_S = DELETED_S + 2.0  # requests are asynchronous, so the client must outlive them
-AGAIN_S = 0.1  # between two polls of the metadata
+METADATA_TIMEOUT_S = 0.5  # for that lookup; if it times out, the next deletion covers the skipped one
+METADATA_TIMEOUT_MAX_S = 4.0  # that timeout doubles up to this
+DELETE_TIMEOUT_S = 8.0
+DELETER_IDLE_S = DELETE_TIMEOUT_S + 2.0  # an idle client is closed after this, once its requests have ended
+METADATA_POLL_S = 0.1  # between two polls of the metadata
 TRANSIENT = (*STALE_METADATA, KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
 SEGMENTS = 8  # per topic with a size limit
 SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka's minimum
@@ -43,8 +46,9 @@ _log = logging.getLogger(__name__)
 def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int = 1, timeout_s: float = 8.0) -> None:
     """Create the missing topics for a cluster of `nodes` voters.
 
-    If a policy rejects a topic, its least important setting is left out, until Kafka accepts it. `repair_topics` then
-    applies each setting that was left out needlessly, and decides whether the node can run without the others.
+    If a broker's policy rejects a topic, its settings are dropped one by one, the least important first, until Kafka
+    accepts it. That may also drop settings that the policy allows. `repair_topics` applies those afterward, and decides
+    whether the node can run without the rest.
 
     Raises `Unavailable` if the broker does not answer, and `SettingsError` if it refuses.
     """
@@ -53,15 +57,15 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
     if not missing:
         return
     brokers = _await_brokers(kafka, admin, len(metadata.brokers))
-    left = {topic: new_topic(topic, brokers, nodes) for topic in missing}
+    to_create = {topic: new_topic(topic, brokers, nodes) for topic in missing}
     reasons: dict[str, list[str]] = {}
-    while left:
-        futures = admin.create_topics(list(left.values()), operation_timeout=timeout_s, request_timeout=timeout_s)
+    while to_create:
+        futures = admin.create_topics(list(to_create.values()), operation_timeout=timeout_s, request_timeout=timeout_s)
         for topic, future in futures.items():
             error = _creation_error(future, timeout_s)
             if error is not None and error.code() in BY_POLICY:
                 reasons.setdefault(topic, []).append(error.str())
-                if settings := left[topic].config:
+                if settings := to_create[topic].config:
                     settings.popitem()  # the last setting is the least important
                     continue
                 raise SettingsError(
@@ -69,7 +73,7 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
                     "ask the Kafka administrator to create the topics that `quorate topics --commands` lists"
                 )
             if error is None or _created_on_first_use(admin, topic, timeout_s):
-                del left[topic]
+                del to_create[topic]
             elif error.code() in BY_ACL:
                 raise SettingsError(
                     f"Kafka does not let {KafkaAccess.of(kafka).user} create topic {topic}: allow `create` and `describe` for "
@@ -103,9 +107,9 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
                 named,
             )
             break
-        time.sleep(AGAIN_S)
+        time.sleep(METADATA_POLL_S)
         with contextlib.suppress(KafkaException):
-            count = len(admin.list_topics(timeout=LEADERS_MAX_S).brokers)
+            count = len(admin.list_topics(timeout=METADATA_TIMEOUT_MAX_S).brokers)
     return count
 
 
@@ -171,7 +175,7 @@ def _await_topics(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: fl
             return found
         if time.monotonic() >= deadline:
             raise Unavailable(f"Kafka does not list topic {missing[0]}")
-        time.sleep(AGAIN_S)
+        time.sleep(METADATA_POLL_S)
 
 
 def copies_of(found: Any) -> int:
@@ -199,7 +203,9 @@ def set_retention(
     return None
 
 
-def keep_bytes(kafka: KafkaAccess | str, topic: str, size_bytes: int, kept_s: float, *, timeout_s: float = 8.0) -> None:
+def set_size_limit(
+    kafka: KafkaAccess | str, topic: str, size_bytes: int, kept_s: float, *, timeout_s: float = 8.0
+) -> None:
     """Limit a single-partition topic to `size_bytes` per broker and to an age of `kept_s`.
 
     If the settings cannot be changed, log the command that changes them.
@@ -221,9 +227,9 @@ def delete_below(kafka: KafkaAccess | str, offsets: Mapping[tuple[str, int], int
     deleter = RecordDeleter(kafka)
     deadline = time.monotonic() + timeout_s
     while not deleter.knows_leaders(offsets, deadline - time.monotonic()):
-        if time.monotonic() + AGAIN_S > deadline:
+        if time.monotonic() + METADATA_POLL_S > deadline:
             raise Unavailable("records were not deleted: their partitions have no leader in Kafka")
-        time.sleep(AGAIN_S)
+        time.sleep(METADATA_POLL_S)
     for part, future in deleter.start(offsets, deadline - time.monotonic()).items():
         try:
             future.result(max(0.0, deadline - time.monotonic()))
@@ -248,8 +254,8 @@ class RecordDeleter:
         self._admin: AdminClient | None = None
         self._used_at = 0.0
         self._with_leader: set[tuple[str, int]] = set()
-        self._refresh_at, self._metadata_timeout_s = 0.0, LEADERS_S
-        self._requests: list[tuple[str, Future[Any]]] = []  # each ends within DELETED_S
+        self._refresh_at, self._metadata_timeout_s = 0.0, METADATA_TIMEOUT_S
+        self._requests: list[tuple[str, Future[Any]]] = []  # each ends within DELETE_TIMEOUT_S
         self._warn_at = 0.0
 
     def delete_below(self, offsets: Mapping[tuple[str, int], int]) -> None:
@@ -257,12 +263,14 @@ class RecordDeleter:
         self._check_answers()
         if offsets and self.knows_leaders(offsets, self._metadata_timeout_s):
             with contextlib.suppress(KafkaException):
-                self._requests += [(part.topic, answer) for part, answer in self.start(offsets, DELETED_S).items()]
+                self._requests += [
+                    (part.topic, answer) for part, answer in self.start(offsets, DELETE_TIMEOUT_S).items()
+                ]
 
     def close_if_idle(self) -> None:
         """Drop the Kafka client once its requests are over. The next deletion creates another."""
         self._check_answers()
-        if self._admin is not None and time.monotonic() >= self._used_at + DELETER_KEPT_S:
+        if self._admin is not None and time.monotonic() >= self._used_at + DELETER_IDLE_S:
             self._admin, self._with_leader = None, set()  # a new client knows no leaders
 
     def _check_answers(self) -> None:
@@ -297,7 +305,8 @@ class RecordDeleter:
             try:
                 found = self._client().list_topics(timeout=max(0.0, timeout_s)).topics
             except KafkaException:
-                self._with_leader, self._metadata_timeout_s = set(), min(2 * self._metadata_timeout_s, LEADERS_MAX_S)
+                self._with_leader = set()
+                self._metadata_timeout_s = min(2 * self._metadata_timeout_s, METADATA_TIMEOUT_MAX_S)
                 return False
             self._with_leader = {
                 (topic, number)

@@ -1,9 +1,9 @@
 """The Kafka producer of a node, which reports the outcome of each record to a callback.
 
-The module also has a consumer for whole topics, and the in-process broker that the demo uses.
+A task's Kafka key is its integer ID in 8 bytes. Quorate derives the partition from that key itself (`partitioner.py`),
+which needs the topic's partition count. Until that count is known, such records are *held* in memory.
 
-A *task key* is a task's integer ID in 8 bytes. `partitioner.py` derives the partition from it, which needs the topic's
-partition count.
+The module also has a consumer for whole topics, and the in-process broker that the demo uses.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from quorate.cluster.values.errors import Unavailable
 QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # batching triples the throughput under load
-PROMPT_LINGER_MS = 0.0  # when a caller waits for one task, this cuts the time until it starts to a third
+PROMPT_LINGER_MS = 0.0  # for a caller that waits for one task, which then starts three times as soon
 IDLE_S = 10.0  # after this, an on-demand producer closes its client
-TOPICS_EVERY_S = 60.0  # partitions may be added manually
-TOPICS_WITHIN_S = 1.0  # acknowledgments are delayed by this long when no broker answers
-TOPIC_WITHIN_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
+REFRESH_EVERY_S = 60.0  # for the partition counts, because partitions may be added manually
+METADATA_TIMEOUT_S = 1.0  # short, because the polling thread delivers no acknowledgments while it waits
+METADATA_TIMEOUT_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
 QUEUE_FULL = "the node's Kafka producer queue is full"
 
 _log = logging.getLogger(__name__)
@@ -41,7 +41,7 @@ Record = tuple[bytes, bytes]  # key, value
 Answer = tuple[int, str | None]  # a record's index in the batch, and None or the reason why it was not stored
 
 
-class _PendingSend(NamedTuple):
+class _HeldSend(NamedTuple):
     """The arguments of a `send` that waits for its topic's partition count, until `deadline`."""
 
     topic: str
@@ -64,8 +64,8 @@ class TaskProducer:
     next, it reports both as stored. It relies on the broker to reject the second as well, but a broker accepts any
     first sequence number from an unknown producer.
 
-    With `counts_from`, the producer uses the partition counts of that producer, and has a client and a thread only
-    while it is in use.
+    With `counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in use, and
+    shares the partition counts of that other producer.
     """
 
     def __init__(
@@ -90,15 +90,16 @@ class TaskProducer:
         access = KafkaAccess.of(kafka)
         self._config, self._name = access.client(own | {"error_cb": Refusals(access, log_refusal)}), name
         self._is_on_demand = counts_from is not None
-        self._partitions: dict[str, int] = {} if counts_from is None else counts_from._partitions  # the counts in use
-        self._seen: dict[str, int] = {}  # the counts that Kafka reported last
+        # By topic: the partition counts in use, and those that Kafka reported last, which may be higher.
+        self._partition_counts: dict[str, int] = {} if counts_from is None else counts_from._partition_counts
+        self._reported_counts: dict[str, int] = {}
         # Sends that wait for their topic's partition count.
-        self._held: list[_PendingSend] = []
+        self._held: list[_HeldSend] = []
         self._held_records, self._held_lock = 0, threading.Lock()
-        self._timeout_s, self._metadata_timeout_s = timeout_s, TOPICS_WITHIN_S
-        self._answered: set[_DeliveryReports] = set()  # sends with reports from the current poll; polling thread only
+        self._timeout_s, self._metadata_timeout_s = timeout_s, METADATA_TIMEOUT_S
+        self._sends_with_reports: set[_DeliveryReports] = set()  # from the current poll; polling thread only
         self._stopping = threading.Event()
-        self._running: tuple[Producer, threading.Thread] | None = None
+        self._client_and_thread: tuple[Producer, threading.Thread] | None = None
         # The number of threads inside `send`, and when the last one left it.
         self._senders, self._used_at, self._lock = 0, 0.0, threading.Lock()
         if not self._is_on_demand:
@@ -109,7 +110,7 @@ class TaskProducer:
         topic: str,
         records: Sequence[Record],
         on_answers: Callable[[list[Answer]], None],
-        chosen: int | None = None,
+        fixed_partition: int | None = None,
     ) -> None:
         """Queue records without waiting. Task keys are held back until the topic's partition count is known.
 
@@ -117,7 +118,7 @@ class TaskProducer:
             topic: The topic.
             records: The keys and values.
             on_answers: Receives one answer per record, in one call or several.
-            chosen: The partition, or None to derive it from each key.
+            fixed_partition: The partition, or None to derive it from each key.
         """
         try:
             with self._lock:
@@ -126,7 +127,7 @@ class TaskProducer:
         except KafkaException as error:
             return on_answers([(index, _reason(error)) for index in range(len(records))])
         try:
-            self._send(producer, topic, records, on_answers, chosen)
+            self._send(producer, topic, records, on_answers, fixed_partition)
         finally:
             with self._lock:
                 self._senders, self._used_at = self._senders - 1, time.monotonic()
@@ -137,19 +138,20 @@ class TaskProducer:
         topic: str,
         records: Sequence[Record],
         on_answers: Callable[[list[Answer]], None],
-        chosen: int | None,
+        fixed_partition: int | None,
     ) -> None:
         """Queue the records in one batch per partition, and report those that the client library refuses."""
-        together, partitions = keys_together(topic), self._partitions.get(topic, 0)
-        if not partitions and chosen is None and any(len(key) == KEY_BYTES for key, _ in records):
-            return self._hold(_PendingSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
-        reports = _DeliveryReports(on_answers, self._answered)
+        # `together` is the number of consecutive task IDs that share a partition.
+        together, partitions = keys_together(topic), self._partition_counts.get(topic, 0)
+        if not partitions and fixed_partition is None and any(len(key) == KEY_BYTES for key, _ in records):
+            return self._hold(_HeldSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
+        reports = _DeliveryReports(on_answers, self._sends_with_reports)
         # By partition: the indexes of its records in `records`, and their messages. Partition -1 lets the library
         # choose.
         batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
         for index, (key, value) in enumerate(records):
             partition = partition_of(key, together, partitions) if partitions else -1
-            partition = partition if chosen is None else chosen
+            partition = partition if fixed_partition is None else fixed_partition
             indexes, messages = batches.setdefault(partition, ([], []))
             indexes.append(index)
             messages.append({"key": key, "value": value, "callback": partial(reports.report, index)})
@@ -177,17 +179,17 @@ class TaskProducer:
         indexes: dict[str, list[int]] = {}
         for index, (topic, _, _) in enumerate(records):
             indexes.setdefault(topic, []).append(index)
-        open_count = len(records)
+        unanswered = len(records)
         lock, all_answered = threading.Lock(), threading.Lock()
         all_answered.acquire()  # used as an event: the last answer releases it
 
         def answer(of_topic: list[int], answers: list[Answer]) -> None:
-            nonlocal open_count
+            nonlocal unanswered
             with lock:
                 for index, reason in answers:
                     reasons[of_topic[index]] = reason
-                open_count -= len(answers)
-                if open_count == 0:
+                unanswered -= len(answers)
+                if unanswered == 0:
                     all_answered.release()
 
         for topic, of_topic in indexes.items():
@@ -199,27 +201,27 @@ class TaskProducer:
     def stop(self, timeout_s: float = 5.0) -> None:
         """Stop polling and flush the queued records. Held records that still cannot be sent fail."""
         self._stopping.set()
-        if (running := self._running) is not None:
+        if (running := self._client_and_thread) is not None:
             producer, thread = running
             thread.join(timeout_s)
-            self._send_held(producer, min(timeout_s, TOPICS_WITHIN_S), math.inf)
+            self._send_held(producer, min(timeout_s, METADATA_TIMEOUT_S), math.inf)
             producer.flush(timeout_s)
             self._run_callbacks()
 
     def _open(self) -> Producer:
         """Return the client, and create it and its polling thread if there is none."""
-        if self._running is None:
+        if self._client_and_thread is None:
             producer = Producer(self._config)
             thread = threading.Thread(target=self._poll, args=(producer,), name=f"{self._name}-producer", daemon=True)
             thread.start()
-            self._running = producer, thread
-        return self._running[0]
+            self._client_and_thread = producer, thread
+        return self._client_and_thread[0]
 
     def _poll(self, producer: Producer) -> None:
         refresh_at = math.inf if self._is_on_demand else 0.0
         while not self._stopping.is_set() and not (self._is_on_demand and self._close_if_idle(producer)):
             if time.monotonic() >= refresh_at:
-                refresh_at = time.monotonic() + TOPICS_EVERY_S
+                refresh_at = time.monotonic() + REFRESH_EVERY_S
                 self._refresh_partition_counts(producer)
             if self._held:
                 self._send_held(producer, self._metadata_timeout_s, time.monotonic())
@@ -231,18 +233,20 @@ class TaskProducer:
         with self._lock:
             if self._senders or self._held or time.monotonic() < self._used_at + IDLE_S or len(producer):
                 return False
-            self._running = None
+            self._client_and_thread = None
             return True
 
     def _refresh_partition_counts(self, producer: Producer) -> None:
-        """Refresh the partition counts. Added partitions are used one refresh later, when they have an owner."""
+        """Refresh the partition counts. Added partitions are used one refresh later, when a node reads them."""
         with contextlib.suppress(KafkaException):
-            topics = producer.list_topics(timeout=TOPICS_WITHIN_S).topics
+            topics = producer.list_topics(timeout=METADATA_TIMEOUT_S).topics
             seen = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions}
-            self._partitions |= {name: min(count, self._seen.get(name, count)) for name, count in seen.items()}
-            self._seen |= seen
+            self._partition_counts |= {
+                name: min(count, self._reported_counts.get(name, count)) for name, count in seen.items()
+            }
+            self._reported_counts |= seen
 
-    def _hold(self, held: _PendingSend) -> None:
+    def _hold(self, held: _HeldSend) -> None:
         """Hold records until the partition count is known, because the library's partitioner differs from Quorate's."""
         with self._held_lock:
             if has_capacity := self._held_records < PRODUCER_QUEUE_RECORDS_MAX:
@@ -255,21 +259,21 @@ class TaskProducer:
         """Ask for the missing partition counts. Send the held records, or fail those whose deadline is before `now`."""
         errors: dict[str, KafkaError] = {}
         with self._held_lock:
-            topics = {held.topic for held in self._held} - self._partitions.keys()
+            topics = {held.topic for held in self._held} - self._partition_counts.keys()
         try:
             for topic in topics:
                 found = producer.list_topics(topic, timeout=timeout_s).topics[topic]
                 if found.partitions:
-                    self._partitions[topic] = self._seen[topic] = len(found.partitions)
+                    self._partition_counts[topic] = self._reported_counts[topic] = len(found.partitions)
                 elif found.error is not None:
                     errors[topic] = found.error
         except KafkaException:
-            self._metadata_timeout_s = min(2 * self._metadata_timeout_s, TOPIC_WITHIN_MAX_S)
+            self._metadata_timeout_s = min(2 * self._metadata_timeout_s, METADATA_TIMEOUT_MAX_S)
         with self._held_lock:
             waiting, self._held, self._held_records = self._held, [], 0
         for held in waiting:
             error = errors.get(held.topic)
-            if held.topic in self._partitions:
+            if held.topic in self._partition_counts:
                 self.send(held.topic, held.records, held.on_answers)
             elif now >= held.deadline or (error is not None and error.code() not in STALE_METADATA):
                 held.fail((KafkaError(KafkaError._MSG_TIMED_OUT) if error is None else error).str())
@@ -277,8 +281,8 @@ class TaskProducer:
                 self._hold(held)
 
     def _run_callbacks(self) -> None:
-        answered = list(self._answered)
-        self._answered.clear()
+        answered = list(self._sends_with_reports)
+        self._sends_with_reports.clear()
         for reports in answered:
             reports.run_callback()
 
@@ -286,15 +290,15 @@ class TaskProducer:
 class _DeliveryReports:
     """Collects the delivery reports of one `send` during a poll, and passes them on together after the poll."""
 
-    __slots__ = ("_answers", "_on_answers", "_touched")
+    __slots__ = ("_answers", "_on_answers", "_sends_with_reports")
 
-    def __init__(self, on_answers: Callable[[list[Answer]], None], touched: set[_DeliveryReports]) -> None:
-        self._on_answers, self._touched = on_answers, touched
+    def __init__(self, on_answers: Callable[[list[Answer]], None], sends_with_reports: set[_DeliveryReports]) -> None:
+        self._on_answers, self._sends_with_reports = on_answers, sends_with_reports
         self._answers: list[Answer] = []
 
     def report(self, index: int, error: KafkaError | None, _message: Message) -> None:
         if not self._answers:
-            self._touched.add(self)
+            self._sends_with_reports.add(self)
         self._answers.append((index, None if error is None else error.str()))
 
     def run_callback(self) -> None:

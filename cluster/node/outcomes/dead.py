@@ -21,7 +21,13 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead, starts
+from quorate.cluster.engine.outcomes.dead_search import (
+    FINAL_FAILURES,
+    DeadSearch,
+    FoundDead,
+    first_offsets,
+    retry_of_dead,
+)
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.outcomes.result_reader import ResultReader
@@ -140,14 +146,16 @@ class DeadTasks:
         self._catch_up_with_ledger(min(timeout_s, CATCH_UP_S))
         until = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = DeadSearch(
-            chosen=dead_filter,
+            query=dead_filter,
             limit=max(1, min(limit, PAGE_TASKS_MAX)),
             outcome_of=lambda key: self._keys.outcome(key) or "",
             is_settled=self._results.is_settled,
             submitted_before_ms=submitted_before_ms,
         )
         # If the filter names keys or places, start at their known offsets instead of reading everything.
-        start_offsets = starts(self._results.dead_positions(dead_filter.keys), positions) if search.is_by_name else None
+        start_offsets = (
+            first_offsets(self._results.dead_positions(dead_filter.keys), positions) if search.names_records else None
+        )
         size_bytes, counted = 0, 0
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             next_cursor = ""

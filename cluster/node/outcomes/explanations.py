@@ -86,7 +86,7 @@ class Explanations:
         if runs and not facts.handler:
             facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
         facts = self._with_limits(replace(facts, runs=runs))
-        waits_here = facts.place is not None and facts.place.running_s is None
+        waits_here = facts.in_executor is not None and facts.in_executor.running_s is None
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
         view = ExplainView(
             key=key,
@@ -107,7 +107,11 @@ class Explanations:
         if in_flight is not None and status.state is TaskState.RUNNING:
             place = self._executor.place(status.key, in_flight.handler, in_flight.kind)
             return replace(
-                facts, handler=in_flight.handler, submitted_ms=in_flight.submitted_ms, envelope=in_flight, place=place
+                facts,
+                handler=in_flight.handler,
+                submitted_ms=in_flight.submitted_ms,
+                envelope=in_flight,
+                in_executor=place,
             )
         if in_flight is not None:
             return self._with_queue(facts, in_flight, has_tenant=False)
@@ -123,11 +127,13 @@ class Explanations:
         try:
             found, is_complete = self._stored.find({status.key: after}, max(0.1, deadline - time.monotonic()))
         except Unavailable:
-            return replace(facts, is_whole=False)
+            return replace(facts, is_search_complete=False)
         # The task's current record is not in the log. If it is due, it is overdue in its tier.
         if status.key not in found or (delayed is not None and found[status.key].envelope.after < delayed.after):
             return replace(
-                facts, is_whole=is_complete, overdue_ms=due_ms if is_complete and due_ms <= facts.now_ms else 0
+                facts,
+                is_search_complete=is_complete,
+                overdue_ms=due_ms if is_complete and due_ms <= facts.now_ms else 0,
             )
         queue, envelope = found[status.key]
         facts = self._with_order(facts, envelope.order, deadline)
@@ -153,9 +159,9 @@ class Explanations:
             envelope=envelope,
             lane=lane,
             backlog=self._submits.backlog(lane),
-            each_tenant=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
+            tenant_limit=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
             handler_here=self._executor.place(facts.status.key, handler, envelope.kind) if is_here else None,
-            dispatched=self._submits.cluster_backlog().dispatched.get(handler, 0),
+            dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
@@ -175,7 +181,7 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
-        if (local := facts.place or facts.handler_here) is not None and local.lane is not None:
+        if (local := facts.in_executor or facts.handler_here) is not None and local.lane is not None:
             lane = local.lane  # more current than `lane_for`, which learns only from finished runs
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
@@ -183,11 +189,13 @@ class Explanations:
             paused=_changes_for(limits.paused.values(), subjects),
             purged=_changes_for(limits.purged.values(), subjects),
             is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
-            longest=next((one for one in self._executor.longest(LONGEST_RUNNING_MAX) if one.lane is lane), None),
+            longest_running=next(
+                (one for one in self._executor.longest(LONGEST_RUNNING_MAX) if one.lane is lane), None
+            ),
             lane_here=self._executor.statistics().lanes.get(lane),
-            since_ms=0 if doubt is None else doubt.at_ms,
-            total=totals_of(limits).get(TOTAL + handler, 0),
-            rate=totals_of(limits).get(RATE + handler, 0),
+            in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
+            cluster_limit=totals_of(limits).get(TOTAL + handler, 0),
+            rate_limit=totals_of(limits).get(RATE + handler, 0),
         )
 
     def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:

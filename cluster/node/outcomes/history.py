@@ -55,7 +55,7 @@ class TaskHistory:
             self.counters["history_runs"] += len(runs)
             self.counters["history_left_out"] += left_out
         for block in encode_blocks(self._node, runs, left_out):
-            self._producer.send(self._topic, [(b"", block)], self._on_delivery, chosen=PARTITION)
+            self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:
         """Store these cancellations immediately: if the Raft state is lost, Kafka has no other trace of them."""

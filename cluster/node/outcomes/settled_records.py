@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, is_task
+from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, task_key_of
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -63,6 +63,6 @@ class SettledRecords:
         one = decode_dead(record.value)
         if not isinstance(one, DeadRecord):
             return False
-        key = is_task(record.key, one)  # the task's key, or 0 if the record is not a task
+        key = task_key_of(record.key, one)  # the task's key, or 0 if the record is not a task
         is_dead = not key or self._outcome_of(key) in FINAL_FAILURES  # otherwise it ran again and succeeded
         return is_dead and not self._is_settled(key, record.place)

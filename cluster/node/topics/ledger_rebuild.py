@@ -23,7 +23,7 @@ from itertools import islice, pairwise
 from pyroaring import BitMap64
 
 from quorate.cluster.engine.life.run_rules import ABANDONED
-from quorate.cluster.engine.outcomes.dead_search import is_task
+from quorate.cluster.engine.outcomes.dead_search import task_key_of
 from quorate.cluster.engine.tables.task_order import PAIRS_MAX, OrderTable, remove
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.span_reader import newest_key
@@ -81,7 +81,7 @@ class LedgerRebuild:
         ended = {outcome: BitMap64() for outcome in Outcome}  # DONE comes first, and CANCELLED after DEAD
         ended[Outcome.DONE].update(_decode_keys(record.key for record in self._records(results_topic(self._prefix))))
         for record in self._records(dead_topic(self._prefix)):
-            if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := is_task(record.key, dead)):
+            if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := task_key_of(record.key, dead)):
                 ended[Outcome.ABANDONED if dead.reason.startswith(ABANDONED) else Outcome.DEAD].add(key)
         for run in self._runs(unique_since_ms):
             # The history alone must not mark a queued task as dead. Without a record in the dead-letter topic, an

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 
-from quorate.cluster.kafka.topics.topic_admin import keep_bytes, repair_topics
+from quorate.cluster.kafka.topics.topic_admin import repair_topics, set_size_limit
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
 from quorate.cluster.values.errors import SettingsError, Unavailable
@@ -53,7 +53,7 @@ def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:
     kafka, prefix = settings.kafka_access, settings.prefix
     replicas = _repair(settings, dry_run=False)
     if settings.history_mb:
-        keep_bytes(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
+        set_size_limit(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
     if replicas == 1 and settings.acks == "all":
         _log.warning(
             "acks_all_of_one_copy: the topics have only one replica, so losing a broker loses tasks even with --acks all; "

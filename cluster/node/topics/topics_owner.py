@@ -275,7 +275,9 @@ class TopicsOwner:
         offset, host = NOBODY if previous is None else previous.offset, host_of(self._keys.members())
         record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
-        self._producer.send(self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), chosen=PARTITION)
+        self._producer.send(
+            self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), fixed_partition=PARTITION
+        )
         is_answered.wait(WRITE_TIMEOUT_S)
 
 

@@ -32,7 +32,7 @@ def test_resolved_records_are_deleted_up_to_the_first_unresolved_one(kafka: str,
     producer = TaskProducer(kafka, acks="all", name="test")
     answers: queue.SimpleQueue[list[tuple[int, str | None]]] = queue.SimpleQueue()
     for record in records:  # one after another, so that they keep their order
-        producer.send(topic, [record], answers.put, chosen=0)
+        producer.send(topic, [record], answers.put, fixed_partition=0)
         assert answers.get(timeout=WITHIN_S) == [(0, None)]
     producer.stop()
     # When

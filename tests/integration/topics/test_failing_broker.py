@@ -58,13 +58,13 @@ def test_a_record_refused_by_a_new_leader_is_stored_even_if_later_ones_are_accep
     broker.make_topic("q.t", partitions=2)
     producer = TaskProducer(broker.address, acks="all", name="results")
     answers: queue.SimpleQueue[list[Answer]] = queue.SimpleQueue()
-    producer.send("q.t", [(b"connects", b"x")], answers.put, chosen=1)
+    producer.send("q.t", [(b"connects", b"x")], answers.put, fixed_partition=1)
     assert answers.get(timeout=WITHIN_S) == [(0, None)]
     # When the first request is refused while the second is under way
     broker.answer_after(500)
     broker.fail_next(PRODUCE, NOT_LEADER)
     for number in range(2):
-        producer.send("q.t", [(number.to_bytes(8, "big"), b"x")], answers.put, chosen=0)
+        producer.send("q.t", [(number.to_bytes(8, "big"), b"x")], answers.put, fixed_partition=0)
         time.sleep(0.1)
     assert [answers.get(timeout=WITHIN_S) for _ in range(2)] == [[(0, None)]] * 2
     producer.stop()

@@ -177,7 +177,7 @@ def test_a_key_with_a_ledger_entry_is_claimed_and_its_released_attempts_are_know
 ) -> None:
     world.claims[1] = Claim(1, after, 5, 9, state, disturbed)
     short, [record] = world.sort((1, task("h")), (2, task("h")))
-    assert (short, record.released) == ([2], released)
+    assert (short, record.last_harmless_attempt) == ([2], released)
 
 
 def test_a_first_run_that_a_former_owner_may_have_started_counts_as_one_node_death(world: World) -> None:

@@ -7,7 +7,7 @@ from types import MappingProxyType
 
 import pytest
 
-from quorate.cluster.engine.outcomes.dead_search import HISTORY, DeadSearch, starts
+from quorate.cluster.engine.outcomes.dead_search import HISTORY, DeadSearch, first_offsets
 from quorate.cluster.engine.outcomes.settled_dead import PLACES_MAX, SettledDead
 from quorate.cluster.values.formats.dead_record import (
     Attempt,
@@ -47,7 +47,7 @@ def search(
     **chosen: object,
 ) -> DeadSearch:
     made = DeadSearch(
-        chosen=DeadFilter(**chosen),  # type: ignore[arg-type]
+        query=DeadFilter(**chosen),  # type: ignore[arg-type]
         limit=limit,
         outcome_of=lambda key: outcomes.get(key, "dead"),
         is_settled=lambda key, place: (key or place) in settled,
@@ -130,8 +130,8 @@ def test_a_retry_keeps_the_priority_where_it_is_known(topic: str, priority: str)
 
 
 def test_one_looks_from_the_first_named_place_on_and_everywhere_if_a_place_is_not_known() -> None:
-    assert starts({5: (1, 7), 6: (1, 3), 7: (2, 0)}, [(4, 9)]) == {1: 3, 2: 0, 4: 9}
-    assert starts({5: (1, 7), 6: None}, []) is None
+    assert first_offsets({5: (1, 7), 6: (1, 3), 7: (2, 0)}, [(4, 9)]) == {1: 3, 2: 0, 4: 9}
+    assert first_offsets({5: (1, 7), 6: None}, []) is None
 
 
 @pytest.mark.parametrize("text", ["", "1", "1:", ":1", "a:1", "1:-1", "1:1:1", "1" * 40 + ":1", "٣:1"])
