@@ -35,6 +35,15 @@ def run(*words: object, folder: Path) -> str:
     return ended.stdout
 
 
+@pytest.fixture(scope="module")
+def tools(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder with Quorate's wheel and `bin/uv`."""
+    folder = tmp_path_factory.mktemp("tools")
+    run(sys.executable, "-m", "pip", "wheel", "--no-deps", PROJECT, folder=folder)
+    run(sys.executable, "-m", "pip", "install", "--target", folder, "uv", folder=folder)
+    return folder
+
+
 @pytest.mark.parametrize(
     ("python", "versions"),
     [
@@ -46,18 +55,16 @@ def run(*words: object, folder: Path) -> str:
     ],
 )
 def test_a_task_runs_with_the_allowed_dependency_versions(
-    python: str, versions: str, kafka: str, topic_prefix: str, tmp_path: Path
+    python: str, versions: str, tools: Path, kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     # Given
-    run(python_of(python), "-m", "venv", "env", folder=tmp_path)
-    run(sys.executable, "-m", "pip", "wheel", "--no-deps", "-w", tmp_path / "built", PROJECT, folder=tmp_path)
+    run(python_of(python), "-m", "venv", "--without-pip", "env", folder=tmp_path)
     needed = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]["dependencies"]
     (tmp_path / "needed.txt").write_text("\n".join(needed))
-    run("env/bin/pip", "install", "uv", folder=tmp_path)
-    install = ("env/bin/uv", "pip", "install", "--python", "env/bin/python")
+    install = (tools / "bin" / "uv", "pip", "install", "--python", "env/bin/python")
     wheels = ("--only-binary", ":all:", "--no-binary", "pysyncobj")  # pysyncobj has no wheel
     run(*install, "--resolution", versions, *wheels, "-r", "needed.txt", folder=tmp_path)
-    run(*install, "--no-deps", *(tmp_path / "built").glob("*.whl"), folder=tmp_path)
+    run(*install, "--no-deps", *tools.glob("*.whl"), folder=tmp_path)
     # When
     (tmp_path / "sums.py").write_text(HANDLERS)
     quorate, where = tmp_path / "env" / "bin" / "quorate", ("--dir", "here")
