@@ -8,7 +8,7 @@ from types import TracebackType
 
 import confluent_kafka
 
-PRODUCE, FETCH, OFFSET_COMMIT, JOIN_GROUP = 0, 1, 8, 11  # Kafka API keys
+PRODUCE, FETCH, OFFSET_COMMIT, OFFSET_FETCH, JOIN_GROUP = 0, 1, 8, 9, 11  # Kafka API keys
 
 
 def _library() -> ctypes.CDLL:

@@ -22,26 +22,30 @@ _log = logging.getLogger(__name__)
 
 
 class ResumeCheck:
-    """Checks the newly assigned partitions of one consumer, in that consumer's thread."""
+    """Checks the newly assigned partitions of one consumer, in that consumer's thread.
+
+    Attributes:
+        unchecked: The assigned partitions from which `validated` has not yet returned a record.
+    """
 
     def __init__(self, consumer: Consumer) -> None:
         self._consumer = consumer
-        self._new: set[PartitionRef] = set()
+        self.unchecked: set[PartitionRef] = set()
 
     def assigned(self, parts: Iterable[TopicPartition]) -> None:
-        self._new |= {(part.topic, part.partition) for part in parts}
+        self.unchecked |= {(part.topic, part.partition) for part in parts}
 
     def revoked(self, parts: Iterable[TopicPartition]) -> None:
-        self._new -= {(part.topic, part.partition) for part in parts}
+        self.unchecked -= {(part.topic, part.partition) for part in parts}
 
     def validated(self, messages: Sequence[Message]) -> Sequence[Message]:
         """Return `messages` without those of partitions that were rewound, for validation or after a failed request."""
-        if not self._new:
+        if not self.unchecked:
             return messages
         firsts: dict[PartitionRef, Message] = {}
         for message in messages:
             partition_ref = record_position(message)[:2]  # without the offset
-            if partition_ref in self._new:
+            if partition_ref in self.unchecked:
                 firsts.setdefault(partition_ref, message)
         if not firsts:
             return messages
@@ -65,7 +69,7 @@ class ResumeCheck:
             }
         for part in committed:
             partition_ref = part.topic, part.partition
-            self._new.discard(partition_ref)
+            self.unchecked.discard(partition_ref)
             epoch, first_epoch = part.leader_epoch, firsts[partition_ref].leader_epoch()
             if part.offset > 0 and epoch is not None and epoch >= 0 and first_epoch != epoch and self._seek(part):
                 rewound.add(partition_ref)

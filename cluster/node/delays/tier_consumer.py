@@ -31,6 +31,7 @@ RETRY_S = 0.5
 COMMIT_TIMEOUT_S = 10.0  # after this, a commit counts as lost
 RENEW_EVERY_S = 600.0
 WARN_EVERY_S = 60.0
+OFFSETS_UNKNOWN = "Failed to fetch committed offset"  # the client library has no error code for this
 PROPERTIES = {
     "auto.offset.reset": "earliest",  # `TruncationDetector` detects a truncated log
     # Partitions are paused often, which discards what was read ahead.
@@ -58,6 +59,7 @@ class TierConsumer:
         self._unconfirmed: set[PartitionId] = set()
         self._refresh_at = self._commit_at = self._warn_at = 0.0
         self._renew_at = time.monotonic() + RENEW_EVERY_S
+        self._reassign_at = math.inf
         self.close = self._consumer.close
 
     def refresh_counts(self) -> bool:
@@ -102,11 +104,28 @@ class TierConsumer:
 
     def poll(self, timeout_s: float) -> Message | None:
         """Wait for the next message."""
+        if time.monotonic() >= self._reassign_at:
+            self._reassign_unread()
         return self._consumer.poll(math.ceil(timeout_s * 1000) / 1000)  # the library rounds down to milliseconds
 
     def records(self, first: Message) -> Sequence[Message]:
         """Return the records among `first` and the messages that have been fetched after it."""
-        return self._resumed.validated(self.errors.records([first, *self._consumer.consume(FETCH_RECORDS_MAX - 1, 0)]))
+        messages = [first, *self._consumer.consume(FETCH_RECORDS_MAX - 1, 0)]
+        records = self.errors.records(messages)
+        if len(records) < len(messages) and any(OFFSETS_UNKNOWN in str(message.error()) for message in messages):
+            self._reassign_at = min(self._reassign_at, time.monotonic() + RETRY_S)
+        return self._resumed.validated(records)
+
+    def _reassign_unread(self) -> None:
+        """Assign the partitions again that have delivered no record yet.
+
+        If the client library's query for a partition's committed offset fails, for example while the group's
+        coordinator moves, the library neither repeats the query nor reads the partition.
+        """
+        self._reassign_at = math.inf
+        if parts := [TopicPartition(*each) for each in self._resumed.unchecked]:
+            self._consumer.incremental_unassign(parts)
+            self._consumer.incremental_assign(parts)
 
     def store(self, partition: PartitionId, offset: int, leader_epoch: int) -> None:
         """Set the offset that `commit` sends for an assigned partition."""
