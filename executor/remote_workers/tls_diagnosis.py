@@ -51,7 +51,7 @@ def diagnose_tls(node: str, context: ssl.SSLContext, *, has_certificate: bool) -
                 connection = context.wrap_socket(raw, server_hostname=host)
             except ssl.SSLCertVerificationError as error:
                 return f"the node's certificate could not be verified: {error.verify_message}"
-            except ssl.SSLEOFError:  # a proxy whose node is down
+            except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # a proxy whose node is down
                 return None
             except ssl.SSLError as error:
                 why = f"the node did not complete a TLS handshake ({error.reason}); check that it has certificates"
