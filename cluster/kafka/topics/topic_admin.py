@@ -81,6 +81,9 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
                 )
             else:
                 raise Unavailable(f"topic {topic} cannot be created at {kafka}: {error.str()}")
+    # The controller confirms a topic before a busy broker lists it. If it is never listed, its reader reports that.
+    with contextlib.suppress(Unavailable):
+        _await_topics(kafka, missing, timeout_s)
 
 
 def _creation_error(future: Future[Any], timeout_s: float) -> KafkaError | None:
