@@ -32,12 +32,12 @@ demo: $(VENV)/.installed
 	@echo "== demo: three nodes, a broker, the leader killed and started again"
 	@$(BIN)/quorate demo
 
-# The remaining tests use real processes and mostly wait, so four files run at a time. SLOW=1 adds those marked `slow`.
+# The remaining tests use real processes and mostly wait, so three files run at a time. SLOW=1 adds those marked `slow`.
 test: $(VENV)/.installed
 	@$(MAKE) --no-print-directory -j 2 lint docs
 	@$(MAKE) --no-print-directory unit
 	@echo "== integration, chaos and simulation tests"
-	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not unit$(if $(SLOW),, and not slow)" --durations=30 $(TESTS) $(NONE_IS_FINE)
+	@$(PYTEST) -n 3 --dist loadfile --no-loadscope-reorder -m "not unit$(if $(SLOW),, and not slow)" --durations=30 $(TESTS) $(NONE_IS_FINE)
 
 test-long:
 	@$(MAKE) --no-print-directory test SLOW=1
