@@ -52,7 +52,7 @@ lint: $(VENV)/.installed
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"
-	@$(PYTEST) -n 2 --dist worksteal -m unit $(TESTS) $(NONE_IS_FINE)
+	@$(PYTEST) -n 3 --dist worksteal -m unit $(TESTS) $(NONE_IS_FINE)
 
 # Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
 coverage: $(VENV)/.installed

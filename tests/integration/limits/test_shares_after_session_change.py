@@ -8,7 +8,7 @@ import pytest
 
 from quorate.cluster.engine.load.fair_shares import ShareRequest
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.limits.held_shares import NOTHING, HeldShares
+from quorate.cluster.node.limits.held_shares import NO_SHARE, HeldShares
 from quorate.consensus import KeyService, Share
 
 pytestmark = pytest.mark.integration
@@ -32,6 +32,6 @@ def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_return
         held.is_leased()
         assert held.is_leased()
         assert held.resolve()
-        assert (held.own_share(OLD), held.own_share(NEW)) == (NOTHING, Share(1, 1))
+        assert (held.own_share(OLD), held.own_share(NEW)) == (NO_SHARE, Share(1, 1))
         held.request({NEW: 1}, {NEW: ShareRequest(limit=0, hold=0, wanted=0)})
         assert not keys.shares(NEW)
