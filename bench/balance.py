@@ -2,9 +2,10 @@
 
 Usage: `python -m bench.balance [--json] [--quick] [--nodes 12] [--no-peers]`
 
-The first workload is a batch of equal tasks on nodes with 1, 1 and 8 workers. In the second, all nodes have one worker,
-long tasks occupy all but two of them, and short tasks of the same handler arrive. The tasks sleep, so the result does
-not depend on the number of cores. Celery runs both workloads with one worker program in place of each node.
+The first workload is a batch of equal tasks on nodes with 1, 1 and 8 workers. In the second, each node has one worker,
+and long tasks occupy all but two of the nodes. Short tasks of the same handler, called *probes*, then arrive. The tasks
+sleep, so the result does not depend on the number of cores. For comparison, Celery runs both workloads with one
+`celery worker` instance in place of each node.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ def quorate(kafka: str, directory: Path, workers: Sequence[int]) -> Iterator[Sub
 
 @contextmanager
 def celery(directory: Path, workers: Sequence[int]) -> Iterator[Submit]:
-    """Run one Celery worker program per element of `workers`. Raises `PeerMissing`."""
+    """Run one `celery worker` instance per element of `workers`. Raises `PeerMissing`."""
     redis_server()
     programs = environment("celery_acks_late", PEERS["celery_acks_late"].requirements)
     with ExitStack() as stack:
@@ -126,7 +127,8 @@ def measure_batch(system: System, directory: Path, plan: Plan, values: Values) -
         submit_batch(submit, file, tasks, plan.task_s)
         total_s = max(first_starts(file, tasks, BLOCKED_S).values()) + plan.task_s - began
     values["total_s"].append(total_s)
-    values["total_to_shared_queue"].append(total_s / (plan.tasks_per_worker * plan.task_s))
+    shared_queue_s = plan.tasks_per_worker * plan.task_s
+    values["total_to_shared_queue"].append(total_s / shared_queue_s)
 
 
 def measure_waits(system: System, directory: Path, plan: Plan, values: Values) -> None:

@@ -4,10 +4,11 @@ Usage: `python -m bench.ledger [--json] [--quick]`
 
 The ledger is the state that Raft replicates. It tracks tasks by key, their integer ID: a *claim* takes the exclusive
 right to run a key, and a *mark* records it as executed. In the names of figures, `_64` and `_1` are the number of
-callers, and `_1e9` means a ledger with a billion executed keys.
+callers, `_3` is the total of three nodes, and `_1e9` means a ledger with a billion executed keys.
 
 Three ledger nodes run in separate processes on loopback and flush to disk. The callers are threads of a node's own
-process, as in an application that embeds it. Each round then measures stock pysyncobj and, if it is installed, etcd.
+process, as in an application that embeds it. For comparison, each run also measures unmodified (*stock*) pysyncobj and,
+if it is installed, etcd.
 """
 
 from __future__ import annotations
@@ -146,7 +147,7 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
 
 
 def ratios(quorate_values: list[float], peer: list[float]) -> list[float]:
-    """Return the ratio within each round."""
+    """Return the ratio of Quorate's value to the peer's for each run."""
     return [quorate_value / peer_value for quorate_value, peer_value in zip(quorate_values, peer, strict=True)]
 
 

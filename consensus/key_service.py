@@ -1,8 +1,9 @@
 """The public `KeyService`: starting, stopping and membership changes.
 
-The service replicates the *ledger* with Raft. A *key* is the integer ID of a task. A *claim* is the right to run a key,
-and belongs to a node's *session*, which stays open while the node renews its lease. A *barrier* is a command that
-changes nothing; once it returns, the local replica has every earlier change.
+The service uses Raft to replicate the *ledger*, which records the keys that were issued, claimed and executed. A *key*
+is the integer ID of a task. A *claim* is the right to run a key, and belongs to a node's *session*, which stays open
+while the node renews its lease. A *barrier* is a command that changes nothing; once it returns, the local replica has
+every earlier change.
 
 The replicated calls are in `key_calls.py`, and the reads of the local replica are in `key_reads.py`. The ledger and the
 log belong to the thread in `replica/raft_thread.py`.
@@ -336,14 +337,14 @@ class KeyService(KeyCalls, KeyReads):
     def _change(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
         """Catch up with the current members, apply `edit` to them, and wait until the change is committed."""
         deadline = time.monotonic() + arguments.timeout(timeout_s)
-        with _before_any_change():
+        with _unknown_outcome_as_no_quorum():
             self.barrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return result(self._start_change(edit, left_s), left_s)
 
     async def _achange(self, edit: GroupEdit, timeout_s: float) -> tuple[str, ...]:
         deadline = time.monotonic() + arguments.timeout(timeout_s)
-        with _before_any_change():
+        with _unknown_outcome_as_no_quorum():
             await self.abarrier(timeout_s=timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return await aresult(self._start_change(edit, left_s), left_s)
@@ -381,7 +382,7 @@ def _check_address(address: str, failure: str) -> None:
 
 
 @contextmanager
-def _before_any_change() -> Iterator[None]:
+def _unknown_outcome_as_no_quorum() -> Iterator[None]:
     """Report an unanswered barrier as `NoQuorum`, because no change has been proposed yet."""
     try:
         yield

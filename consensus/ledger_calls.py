@@ -4,7 +4,7 @@ An *operation* is a command for the ledger, the state that Raft replicates, toge
 *Keys* are the integer task IDs that it names. A call has an unknown outcome if it was proposed but not answered in
 time. Repeating it under its call ID takes effect at most once.
 
-A call with more keys than fit in one entry is sent in parts, which may end differently. The call is refused only if
+A call with more keys than fit in one log entry is sent in parts, which may end differently. The call is refused only if
 every part was refused. If some parts failed and others took effect or may have, its outcome is unknown. Repeating such
 a call resends the unknown parts under their own IDs and the refused parts as new calls.
 """
@@ -28,9 +28,9 @@ from quorate.consensus.replica.wakeups import Waiter, WakeupChains
 
 Answer = TypeVar("Answer")
 Item = TypeVar("Item")
-STALLED_AFTER_S = 1.0
+STALLED_AFTER_S = 1.0  # if a call is this long past its deadline, the Raft thread is assumed to be stalled
 STALLED = "the Raft thread of this node is stalled, possibly by a slow disk: the call may or may not take effect"
-UNKNOWN_CALLS_MAX = 1024  # calls remembered for `repeat`; `GroupCommit` keeps fewer entries than this
+UNKNOWN_CALLS_MAX = 1024  # the number of calls with an unknown outcome that are remembered for `repeat`
 
 Send = Callable[[Call, str | None], None]  # `RaftThread.call`
 Repeat = Callable[[str, float], Future[Any]]  # takes the call ID and timeout_s

@@ -1,7 +1,14 @@
-"""Validates a submitted task, and encodes it as an envelope (its Kafka record). Every node gets the same result.
+"""Validates a submitted task and encodes it as an *envelope*, the value of its Kafka record.
 
-A *refusal* is a `Submitted` with an error; the `refuse_` functions return None if they find no fault. A task's *key* is
-its integer ID, its *unique value* is an idempotency key, and tasks that share an *order key* run in submit order.
+The answer to each submitted task is a `Submitted` object. A *refusal* is such an answer with its `error` set. Each
+`refuse_*` function checks one aspect of a task, and returns either a refusal or None if the task passes. The module
+also has the error messages and digests that the submit code paths share, so that they all treat a task alike.
+
+Three similar terms appear here:
+
+- A task's *key* is its integer ID.
+- Its *unique value* is an idempotency key, chosen by the caller.
+- Its *order key* is also chosen by the caller. Tasks that share one run in the order in which they were submitted.
 """
 
 from __future__ import annotations
@@ -29,16 +36,19 @@ from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 
-UNIQUE_CHARACTERS_MAX = 1000  # the replicated state allows 1024, including a prefix
+UNIQUE_CHARACTERS_MAX = 1000  # the value is stored with a prefix, and the two together may have 1024 characters
 ORDER_KEY_CHARACTERS_MAX = 1000
 BEHIND_FAILURE = "the task was not submitted, because an earlier task with its order key failed"
-TENANT_BYTES = 8  # of a digest; among a million tenants, two share a queue with a chance of 1 in 40 million
+TENANT_DIGEST_BYTES = 8  # among a million tenants, the chance that any two share a queue is about 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
-SIMILARITY_MIN = 0.7  # the least similarity for a suggestion; 1.0 means identical
+SIMILARITY_MIN = 0.7  # for suggesting a handler name; 1.0 means identical
 
 
 def no_handler(name: str, known: Collection[str], when: str = "") -> str:
-    """Return the message for an unknown handler, suggesting a similar name. `when` is "now" if it may appear later."""
+    """Return the error message for an unknown handler, with a suggestion if a known name is similar.
+
+    `when` is inserted after the name. Pass "now" to indicate that the handler may still be deployed later.
+    """
     near = get_close_matches(name, known, n=1, cutoff=SIMILARITY_MIN)
     hint = f"; did you mean {near[0]!r}?" if near else ""
     return f"no node has a handler {name!r}{when and ' '}{when}; there are: {', '.join(sorted(known)) or 'none'}{hint}"
@@ -72,7 +82,7 @@ def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
 
 
 def why_not_ordered(task: NewTask) -> str:
-    """Return why the task cannot have its order key, or "" if it can or has none."""
+    """Return the error message if the task's order key is too long or is combined with a delay, otherwise ""."""
     if len(task.order_key) > ORDER_KEY_CHARACTERS_MAX:
         return f"the order key has {len(task.order_key)} characters: shorten it to at most {ORDER_KEY_CHARACTERS_MAX}"
     if task.order_key and (task.delay_s or task.at_ms):
@@ -84,26 +94,32 @@ def why_not_ordered(task: NewTask) -> str:
 
 
 def order_digest(order_key: str) -> int:
-    """Return the form in which an order key is stored, or 0 for none. A collision only makes two keys share an order."""
+    """Return the hash that is stored in place of an order key, or 0 if there is no order key.
+
+    A collision is harmless: the tasks of both order keys then run in one sequence.
+    """
     if not order_key:
         return 0
     return int.from_bytes(blake2b(order_key.encode(), digest_size=8).digest(), "big") % KEY_MAX + 1
 
 
 def behind_failure(key: int, code: str = "unavailable", retry_after_s: float = 0.0) -> Submitted:
-    """Return the answer for a task that is not stored, so that it does not overtake a failed task of the same call."""
+    """Return the refusal for a task that follows a failed submit with the same order key.
+
+    Storing the task would let it run before the earlier one, which has yet to be submitted again.
+    """
     return Submitted(key=key, error=BEHIND_FAILURE, code=code, retry_after_s=retry_after_s)
 
 
 def unique_until_ms(task: NewTask, due_ms: int) -> int:
-    """Return the time until which the task's unique value stays taken even though the task has ended."""
-    if task.unique_for_s <= UNIQUE_LEAST_S:
-        return 0  # free it as soon as the task ends, which for a cancelled task can be long before `due_ms`
+    """Return the time until which the unique value stays reserved after the task ends, or 0 to free it at the end."""
+    if task.unique_for_s <= UNIQUE_LEAST_S:  # this minimum represents `unique_for_s=0`
+        return 0  # not `due_ms`, because a cancelled task can end long before it is due
     return due_ms + int(task.unique_for_s * 1000)
 
 
 def still_unique(value: str, key: int) -> str:
-    """Return the message for a unique value that cannot be freed yet."""
+    """Return the error message for an attempt to free a unique value whose task has not ended."""
     return (
         f"{value!r} belongs to task {key}, which has not ended: wait for it (`quorate wait {key}`) or cancel it (`quorate cancel {key}`), "
         "then free the value"
@@ -113,7 +129,8 @@ def still_unique(value: str, key: int) -> str:
 def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitted | None:
     """Return a refusal if the key is not known to have been issued.
 
-    All keys below `high_water` were issued. `is_behind` means that this replica may lag, so more may have been.
+    All keys below `high_water` were issued. `is_behind` means that this node's replica may lag, so a higher key may
+    have been issued too. The key 0 passes, because it asks the node to assign a key.
     """
     if not key or 0 < key < high_water:
         return None
@@ -124,8 +141,8 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
 
 
 def tenant_digest(tenant: str) -> str:
-    """Return the form in which a tenant ID is stored, or "" for no tenant."""
-    return tenant and blake2b(tenant.encode(), digest_size=TENANT_BYTES).hexdigest()
+    """Return the hash that is stored in place of a tenant ID, or "" if there is no tenant."""
+    return tenant and blake2b(tenant.encode(), digest_size=TENANT_DIGEST_BYTES).hexdigest()
 
 
 def encode_new_task(
@@ -133,7 +150,8 @@ def encode_new_task(
 ) -> bytes:
     """Return the task's envelope. Raises `RecordError`.
 
-    `with_tenant` stores the tenant in the envelope, for records that have no queue header to carry it.
+    The tenant is normally stored in a header that the caller adds. For a record without that header, such as a delayed
+    task, `with_tenant` stores it in the envelope instead.
     """
     if len(task.arguments) > PAYLOAD_BYTES_MAX:
         raise RecordError(

@@ -1,8 +1,9 @@
 """Takes a snapshot incrementally, a few milliseconds per tick, while commits continue.
 
-The ledger (the replicated state) is frozen at one index with copy-on-write. Each tick of the Raft loop serializes a
-section and passes it to a background executor, which writes it. The last background job flushes and renames the file,
-and deletes all but the newest two snapshots. Only then does the log drop the entries that the snapshot covers.
+The ledger (the replicated state) is frozen at one index with copy-on-write. Each tick of the Raft loop serializes one
+*section*, a named piece of that state, and passes it to a background executor, which writes it. The last background job
+flushes and renames the file, and deletes all but the newest two snapshots. Only then does the log drop the entries that
+the snapshot covers.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ class SnapshotJob:
         return self._sections is not None and len(self._pending_writes) < SECTIONS_WAITING_MAX
 
     def step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
-        """Advance the snapshot, and return its index once when it is finished.
+        """Advance the snapshot. Return its index from the call that finishes it, and `None` from all other calls.
 
         Disk errors raise `OSError`, except for a full disk, after which the snapshot is retried later.
         """
@@ -94,9 +95,9 @@ class SnapshotJob:
         return None
 
     def _is_due(self, raft: RaftNode, now: float) -> bool:
-        new_entries = raft.library.last_applied - self._last_index
+        new_entries = raft.library.last_applied - self._last_index  # `library` is pysyncobj
         if new_entries <= 0:
-            # After an idle period, wait at least half an interval instead of taking a snapshot of the first entry.
+            # Keep the next snapshot half an interval away, or the first entry after an idle period would trigger it.
             self._started_at = max(self._started_at, now - self._config.snapshot_every_s / 2)
             return False
         every_s, entries = self._config.snapshot_every_s, self._config.snapshot_entries

@@ -85,9 +85,12 @@ class WakeupChains:
     def wake_chains(self, now: float) -> None:
         """Wake all threads of stalled chains, and start new chains for the calls that have just ended."""
         chains = self._chains
-        # Drop the oldest chain once its last waiter has woken, or once it has run for longer than STALL_S.
-        while chains and (chains[0][1][-1].woken or now - chains[0][0] > STALL_S):
-            for waiter in chains.popleft()[1]:
+        while chains:
+            started_at, oldest = chains[0]
+            if not oldest[-1].woken and now - started_at <= STALL_S:
+                break  # the oldest chain has neither finished nor stalled
+            chains.popleft()
+            for waiter in oldest:
                 if not waiter.woken:
                     waiter.wake()
         if self._ended:

@@ -1,14 +1,18 @@
-"""The adaptive concurrency limit of an I/O-bound handler and kind: the Gradient2 algorithm, based on latency.
+"""Adapts the concurrency limit of an I/O-bound handler to its latency, with the Gradient2 algorithm.
 
-After each window, the limit L moves toward L x clamp(1.5 x long / short, 0.5, 1) + 4. `short` is the window's mean
-latency, and `long` is the mean of the last 120 windows. The limit thus rises while latency is stable, and falls when
-the remote service saturates. It starts at 16 and doubles until the first sign of congestion, because linear growth
-would take minutes to reach a thousand concurrent one-second calls. It does not change while less than half of it is
-used, because the latency then says nothing about the limit.
+Each *kind*, a named subset of a handler's tasks, has its own limit. Latency is measured in *windows*, which last at
+least one second and contain at least ten runs. After each window, the limit moves part of the way toward a target:
 
-A handler that is faster than any network round trip calls no remote service, and gets the maximum limit.
+    gradient = clamp(TOLERANCE * long / short, 0.5, 1)
+    target = limit * gradient + QUEUE_ALLOWANCE
 
-A *window* lasts at least one second, or a tenth of that while the limit is doubling, and contains at least ten runs.
+`short` is the window's mean latency, and `long` is a moving average over about 120 windows. The limit thus rises while
+latency is stable, and falls when the remote service saturates. There are three exceptions:
+
+- During *slow start*, windows last a tenth of a second, and the limit doubles from 16 until the first sign of
+  congestion. Linear growth would take minutes to reach a thousand concurrent one-second calls.
+- The limit does not change while less than half of it is used, because the latency then says nothing about the limit.
+- A handler that is faster than any network round trip is *local*: it calls no remote service, and gets the maximum.
 """
 
 from __future__ import annotations
@@ -18,10 +22,10 @@ LIMIT_MIN = 4.0
 LIMIT_MAX = 4_096.0
 LOCAL_S = 0.0001  # a lower mean latency rules out a network round trip
 QUEUE_ALLOWANCE = 4.0  # calls that may queue at the remote service; without them the limit could never rise
-TOLERANCE = 1.5
-SMOOTHING = 0.2
+TOLERANCE = 1.5  # latency may exceed the long-term mean by this factor before it counts as congestion
+SMOOTHING = 0.2  # the fraction of the distance to the target that the limit moves after a window
 WINDOW_S = 1.0
-WINDOW_START_S = 0.1  # while the limit is doubling
+SLOW_START_WINDOW_S = 0.1
 WINDOW_TASKS = 10
 FIRST_WINDOWS = 10  # the long-term mean starts as the plain mean of these windows
 LONG_WINDOWS = 120  # counted in windows, not tasks, or a busy handler would lose its baseline within a second
@@ -31,7 +35,7 @@ class Limiter:
     """Adapts `limit`, an integer between `LIMIT_MIN` and `LIMIT_MAX`, to the measured latency."""
 
     def __init__(self) -> None:
-        self._value = LIMIT_FIRST
+        self._value = LIMIT_FIRST  # the learned limit, before rounding
         self._is_slow_start = True
         self._is_local = False
         self._long_s = 0.0  # the long-term mean latency
@@ -56,7 +60,7 @@ class Limiter:
         self._total_s += wall_s
         self._count += count
         self._peak = max(self._peak, running)
-        window_s = WINDOW_START_S if self._is_slow_start else WINDOW_S
+        window_s = SLOW_START_WINDOW_S if self._is_slow_start else WINDOW_S
         if self._count < WINDOW_TASKS or now - self._window_start_s < window_s:
             return None
         short_s, peak = self._total_s / self._count, self._peak

@@ -1,7 +1,7 @@
 """Runs C handlers from a shared library, which cffi loads into the worker process. `quorate.h` defines the ABI.
 
 The main thread makes one call at a time and releases the GIL, so the worker's other threads keep running. A crash in
-the library ends the process and uses one attempt of the running task.
+the library ends the process, and counts as one attempt of the running task.
 
 To the rest of the worker, a C handler is a *foreign* function: it takes encoded arguments and a `ForeignTask`. It may
 also have a *check*, which reports whether a task's side effect has already happened.
@@ -163,7 +163,7 @@ class Library:
         """Fill the shared context struct for the next call. Strings are allocated only when they change."""
         context = self._context
         self._task = task
-        # `fields` is a tuple in the field order of `Task`.
+        # `fields` is a plain sequence in the field order of `Task`, where 1 is `key`, 2 is `attempt` and 5 is `kind`.
         context.key, context.attempt, kind = task.fields[1], task.fields[2], task.fields[5]
         context.is_cancelled = 0
         if kind != self._kind:

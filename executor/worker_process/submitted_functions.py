@@ -1,8 +1,8 @@
 """Imports functions that were passed to `Executor.submit` rather than loaded as handlers, by their `module:qualname`.
 
-The node announces each name once. The import happens at the first task, so a broken module fails only the tasks that
-need it. A function in the submitter's `__main__` script is loaded by executing that file once under another module
-name, so its `if __name__ == "__main__"` block does not run.
+The node *announces* each function once, by sending the worker its name and location. The import happens at the first
+task, so a broken module fails only the tasks that need it. A function in the submitter's `__main__` script is loaded by
+executing that file once under another module name, so its `if __name__ == "__main__"` block does not run.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ class SubmittedFunctions:
         if not callable(target):
             raise HandlerLoadError(f"{name!r} is a {type(target).__name__} and cannot be called")
         # If the function also has `@handler`, it keeps some of the options declared there.
-        same = (each for each in registered().values() if qualified_name(each.function) == qualified_name(target))
-        declared = next(same, None)
+        matches = (each for each in registered().values() if qualified_name(each.function) == qualified_name(target))
+        declared = next(matches, None)
         try:
             signature = inspect.signature(target)
         except (ValueError, TypeError):

@@ -10,7 +10,7 @@ import typer
 from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, error_exit
 from quorate.cluster.cli.terminal import echo, print_json
 
-FolderOption = Annotated[
+DirectoryOption = Annotated[
     Path, typer.Option("--dir", help="Directory that holds the certificate authority and receives new certificates.")
 ]
 OverwriteOption = Annotated[bool, typer.Option("--overwrite", help="Replace existing files.")]
@@ -19,7 +19,7 @@ certs = typer.Typer(no_args_is_help=True, help="Create TLS certificates for node
 
 
 @certs.command()
-def ca(directory: FolderOption, overwrite: OverwriteOption = False, json_output: JsonOption = False) -> None:
+def ca(directory: DirectoryOption, overwrite: OverwriteOption = False, json_output: JsonOption = False) -> None:
     """Create the cluster's certificate authority (CA).
 
     Every node needs ca.crt. Keep ca.key private, and do not copy it to the nodes.
@@ -40,7 +40,7 @@ def ca(directory: FolderOption, overwrite: OverwriteOption = False, json_output:
 @certs.command()
 def node(
     address: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")],
-    directory: FolderOption,
+    directory: DirectoryOption,
     hosts: Annotated[
         list[str] | None,
         typer.Option(
@@ -66,7 +66,7 @@ def node(
 @certs.command()
 def worker(
     name: Annotated[str, typer.Argument(metavar="NAME", help="A name that identifies the worker.")],
-    directory: FolderOption,
+    directory: DirectoryOption,
     overwrite: OverwriteOption = False,
     json_output: JsonOption = False,
 ) -> None:

@@ -1,11 +1,12 @@
 """`quorate dead`: lists, shows, retries and discards tasks in the dead-letter queue.
 
 A task that has failed permanently is *dead*, and is stored in the dead-letter topic in Kafka. An operator *settles* it
-by retrying or discarding it. Each API call processes one slice of that topic, and stores its changes before it reports
+by retrying or discarding it. Each API call processes one page of that topic, and stores its changes before it reports
 them. An interrupted command can therefore be run again without losing or repeating anything.
 
 The command line identifies a task by its *key*, the integer task ID. A record that is not a valid task has the key 0,
-so it is identified by its PARTITION:OFFSET instead, which the API calls its `place`. `names` may hold both forms.
+so it is identified by its PARTITION:OFFSET instead, which the API calls its `place`. Every command accepts both
+forms in its `names` argument.
 """
 
 from __future__ import annotations
@@ -245,7 +246,7 @@ def _filter(names: list[str] | None, handler: str, since: str, error: str, outco
 
 
 def _confirm(action: str, selection: DeadFilter, *, is_sure: bool) -> None:
-    """Ask for confirmation, unless `is_sure` is set or the user named the tasks individually."""
+    """Ask for confirmation, unless the user named the tasks individually or passed --yes or --json (`is_sure`)."""
     if is_sure or selection.keys or selection.places:
         return
     conditions = (

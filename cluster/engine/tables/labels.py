@@ -1,15 +1,18 @@
-"""The replicated table of each node's labels: the measured cost of each handler, and the lane that follows from it.
+"""The replicated table of labels, which lets all nodes route tasks alike and a new node start with known costs.
 
-A *lane* is a class of tasks with similar cost, such as `cpu-short`. A *kind* is a named subset of a handler's tasks
-with its own label. The ledger (the state that Raft replicates) calls `apply` for each committed command, `freeze` to
-write a snapshot, and `load` to restore one.
+A *label* holds a handler's measured run time and CPU time, and the lane that was chosen from them. A *lane* is a queue
+for tasks of similar cost, such as `cpu-short` or `io-long`. A *kind* is a named subset of a handler's tasks that is
+labeled separately.
 
-With it, all nodes route alike and a new node starts with known costs. Each node reports its own rows. The *routing
-label* of a handler and kind has the lane with the most samples over all nodes; a tie goes to the long lane. The rows of
-a node that has left the cluster are removed, or they would count forever.
+Each node reports its own measurements, so the table has one row per handler, kind and node. Tasks are routed by the
+*routing label*, which merges the rows of all nodes: each row votes for its lane with its number of samples, and in a
+tie a lane for long tasks wins. The rows of a node that has left the cluster are removed, or they would vote forever.
+
+The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
+`freeze` to write a snapshot, and `load` to restore one.
 
 The rows are an immutable mapping in order of their last update, so any thread may read them and a snapshot needs no
-copy. When the table is full, the handler with the most rows loses its oldest. A caller that uses unlimited kinds
+copy. When the table is full, the handler with the most rows loses its oldest row. A handler with very many kinds
 therefore cannot evict the rows of other handlers.
 """
 
@@ -25,16 +28,16 @@ import msgpack
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Label, Lane
 
-OPCODE = 64
+OPCODE = 64  # identifies this table's commands in the ledger
 LEARN, FORGET = "learn", "forget"
-ROWS_MAX = 10_000  # about 3 MB; a handler has at most 65 rows from each node
-ROWS_A_COMMAND_MAX = 32
+ROWS_MAX = 10_000  # about 3 MB; a node reports at most 65 rows per handler: 64 kinds, and tasks without a kind
+ROWS_A_COMMAND_MAX = 32  # rows per `learn` command
 NAME_CHARACTERS_MAX = 200  # for handlers and kinds; the same as in the executor
 NODE_CHARACTERS_MAX = 255  # as in the ledger
-WHY_CHARACTERS_MAX = 300
+WHY_CHARACTERS_MAX = 300  # for `Label.why`, the human-readable reason for the lane
 SECONDS_MAX = 1e9
 SAMPLES_MAX = 1 << 53
-PIECE_ROWS = 256
+PIECE_ROWS = 256  # rows per piece of a snapshot
 
 _LANES = {lane.value: lane for lane in Lane}
 
@@ -143,15 +146,15 @@ def _routing_label(labels: Sequence[Label]) -> Label:
         votes[label.lane] += max(label.samples, 1)
     lane = max(votes, key=lambda each: (votes[each], each.is_long, each.value))
     chosen = [label for label in labels if label.lane is lane]
-    first = max(chosen, key=lambda label: (label.samples, label.why))
+    most_sampled = max(chosen, key=lambda label: (label.samples, label.why))
     if len(chosen) == 1:
-        return first
+        return most_sampled
     weights = [max(label.samples, 1) for label in chosen]
     return Label(
-        handler=first.handler,
-        kind=first.kind,
+        handler=most_sampled.handler,
+        kind=most_sampled.kind,
         lane=lane,
-        why=first.why,
+        why=most_sampled.why,
         mean_s=_weighted_mean([label.mean_s for label in chosen], weights),
         p95_s=max(label.p95_s for label in chosen),
         cpu_s=_weighted_mean([label.cpu_s for label in chosen], weights),

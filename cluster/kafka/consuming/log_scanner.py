@@ -1,12 +1,14 @@
 """Reads the task topic for the thread that dispatches tasks, and saves that thread's progress in Kafka.
 
-Quorate assigns partitions itself, without a consumer group's rebalance. A *grant* lets this node read one partition
-number: of the task topic, and of any *legacy topics*, in which older versions stored tasks. The records go to the
-dispatching thread's `inbox`, as the events that `log_events.py` defines.
+Quorate assigns partitions itself, without a consumer group's rebalance. A *grant* gives this node one partition number.
+The node then reads the partition with that number in the task topic and in each *legacy topic*, where older versions
+stored tasks. A partition that is being read is *open*, and is represented by an `OwnedLog` (`log` in the code). Its
+records go to the dispatching thread's `inbox`, as the events that `log_events.py` defines.
 
 The dispatching thread reports its progress with `save`. Progress is an offset to commit, and sometimes a *checkpoint*:
 a list of the partition's unfinished offsets, written to that partition so that its next owner need not scan it all.
-Neither is saved until the *ledger*, the state that Raft replicates, has the finished tasks on disk.
+Finished tasks are recorded in the *ledger*, the state that Raft replicates. Progress is saved only after the ledger has
+been flushed to disk, or a power failure could leave a task neither recorded as finished nor delivered again.
 
 Three threads have one consumer each, so that none waits for another's requests:
 
@@ -69,14 +71,15 @@ class LogScanner:
         kafka: The Kafka cluster.
         prefix: The prefix of the topics.
         inbox: Receives the events.
-        flushes: Delays each commit until the ledger has the finished tasks on disk.
+        flushes: Delays each commit until the ledger has been flushed to disk.
         producer: Writes checkpoints. It must use `acks=all`.
         failed: Called with the exception if one of the threads dies.
         kept_s: How long records stay in Kafka after their offset was committed.
         monitor: A client with which to watch the topics while idle. Without it, the keeper's consumer stays open.
 
     Attributes:
-        partition_count: The largest partition count of these topics and the shortest delay topic, or 0 while unknown.
+        partition_count: How many partition numbers need an owner, or 0 while unknown. This is the largest partition
+            count among the task topic, the legacy topics and the topic for the shortest delays.
     """
 
     def __init__(
@@ -137,7 +140,7 @@ class LogScanner:
             self._wake.set()
 
     def has_released(self, number: int, epoch: int) -> bool:
-        """Return whether the handover of this grant to the next owner is complete."""
+        """Return whether the grant for partition `number` has been handed over. `epoch` identifies the grant."""
         return self._owned.has_released(number, epoch)
 
     def save(self, progress: Progress) -> None:
@@ -153,14 +156,14 @@ class LogScanner:
 
     @property
     def trouble(self) -> str:
-        """Why Kafka cannot be read, or "". An outage is reported only after `TROUBLE_AFTER_S`."""
+        """The reason why Kafka cannot be read, or "". This covers a `refusal` and an outage of `TROUBLE_AFTER_S`."""
         if (outage := self._outage) is not None and time.monotonic() >= outage[0] + TROUBLE_AFTER_S:
             return self._refusals.last or outage[1]
         return self.refusal
 
     @property
     def refusal(self) -> str:
-        """Why Kafka refuses to be read, for example a missing ACL, or "". Unlike `trouble`, this ignores an outage."""
+        """The reason why Kafka rejects requests, such as a missing ACL, or "". An outage is not a refusal."""
         return self._keeper_errors.trouble or self._scan_errors.trouble
 
     @property
@@ -182,7 +185,7 @@ class LogScanner:
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
                 self._work_until_idle(consumer)
             self._watch_while_idle()
-        if self._has_unsaved():  # progress arrived just before the stop
+        if self._is_save_due():  # progress arrived just before the stop
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
                 self._work_until_idle(consumer)
 
@@ -218,11 +221,11 @@ class LogScanner:
             except KafkaException:  # another thread has the monitor
                 if time.monotonic() >= self._next_probe_at + PROBE_EVERY_S:
                     return
-            if self._outage is not None or self._partition_counts != counts or self._has_unsaved():
+            if self._outage is not None or self._partition_counts != counts or self._is_save_due():
                 return
             self._delete_finished()
 
-    def _has_unsaved(self) -> bool:
+    def _is_save_due(self) -> bool:
         return any(log.saved.is_due(time.monotonic()) for log in self._owned.logs.values())
 
     def _watch_topics(self, consumer: Consumer, timeout_s: float) -> None:
@@ -233,6 +236,7 @@ class LogScanner:
         self._next_probe_at = now + PROBE_EVERY_S
         try:
             topic = consumer.list_topics(self._topic, timeout=timeout_s).topics[self._topic]
+            # `_scan.missing` is set when a read or another request suggests that a topic has been deleted.
             is_changed = (
                 len(topic.partitions) != self._partition_counts.get(self._topic, 0) or self._scan.missing.is_set()
             )
@@ -275,7 +279,8 @@ class LogScanner:
         unopened = [partition for partition in wanted if partition not in logs]
         self._reopen_at = {partition: at for partition, at in self._reopen_at.items() if partition in unopened}
         untried = [partition for partition in unopened if partition not in self._reopen_at]
-        batch = [partition for partition in untried if partition[0] == untried[0][0]]  # those of the first topic
+        first_topic = untried[0][0] if untried else None
+        batch = [(topic, number) for topic, number in untried if topic == first_topic]
         # Retry partitions one at a time, so that one without a leader does not fail the others.
         if not batch and self._reopen_at:
             oldest = min(self._reopen_at, key=self._reopen_at.__getitem__)
@@ -332,7 +337,7 @@ class LogScanner:
             self._keeper_errors.clear()
 
     def _handle_error(self, error: KafkaError) -> None:
-        if error.code() in MISSING:
+        if error.code() in MISSING:  # an unknown topic or partition
             self._scan.missing.set()
         else:
             self._keeper_errors.add(error)
@@ -343,8 +348,8 @@ class LogScanner:
         # A partition has an `anchor` until the scanner has verified that Kafka did not truncate it.
         verified = [log for log in self._owned.logs.values() if log.anchor is None]
         committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
-        old = {key: offset for key, offset in self._completed.committed(committed, now).items() if key in committed}
-        self._deleter.delete_below(old)
+        old_enough = self._completed.committed(committed, now)  # may include partitions that were closed since
+        self._deleter.delete_below({key: offset for key, offset in old_enough.items() if key in committed})
         self._deleter.close_if_idle()
 
 

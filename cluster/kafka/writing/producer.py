@@ -1,7 +1,7 @@
 """The Kafka producer of a node, which reports the outcome of each record to a callback.
 
 A task's Kafka key is its integer ID in 8 bytes. Quorate derives the partition from that key itself (`partitioner.py`),
-which needs the topic's partition count. Until that count is known, such records are *held* in memory.
+which needs the topic's partition count. Until that count is known, records with a task's key are *held* in memory.
 
 The module also has a consumer for whole topics, and the in-process broker that the demo uses.
 """
@@ -25,11 +25,12 @@ from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, keys_together, 
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 
+# Base settings for Kafka clients. Log level 2 limits the client library to critical messages.
 QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
-LINGER_MS = 1.0  # batching triples the throughput under load
-PROMPT_LINGER_MS = 0.0  # for a caller that waits for one task, which then starts three times as soon
-IDLE_S = 10.0  # after this, an on-demand producer closes its client
+LINGER_MS = 1.0  # the wait for more records to batch, which triples the throughput under load
+PROMPT_LINGER_MS = 0.0  # for single submits: without the wait, a task starts in a third of the time
+IDLE_S = 10.0  # an on-demand producer closes its client after this long without a send
 REFRESH_EVERY_S = 60.0  # for the partition counts, because partitions may be added manually
 METADATA_TIMEOUT_S = 1.0  # short, because the polling thread delivers no acknowledgments while it waits
 METADATA_TIMEOUT_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
@@ -59,10 +60,13 @@ class TaskProducer:
     Acknowledgments arrive in batches on the polling thread, so callbacks must only enqueue. A full local queue or an
     invalid record is reported like a failed delivery, with a reason.
 
-    A record may be stored twice after a lost acknowledgment, but two records with one key are one task. The library's
-    idempotent producer would avoid duplicates but can lose records: if a leader rejects one request and accepts the
-    next, it reports both as stored. It relies on the broker to reject the second as well, but a broker accepts any
-    first sequence number from an unknown producer.
+    A record may be stored twice after a lost acknowledgment. That is harmless, because records with the same key count
+    as one task.
+
+    The library's idempotent mode would avoid these duplicates, but it is disabled because it can lose records. If a
+    partition's leader rejects one request and accepts the next, the library reports both as stored. The library assumes
+    that a broker rejects every request after a gap in the sequence numbers, but a broker accepts any sequence number in
+    the first request from a producer that it does not know.
 
     With `counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in use, and
     shares the partition counts of that other producer.
@@ -78,7 +82,7 @@ class TaskProducer:
         timeout_s: float = 30.0,
         counts_from: TaskProducer | None = None,
     ) -> None:
-        own = QUIET | {
+        properties = QUIET | {
             "acks": acks,
             "enable.idempotence": False,
             "linger.ms": linger_ms,
@@ -88,7 +92,7 @@ class TaskProducer:
             "partitioner": "murmur2_random",
         }
         access = KafkaAccess.of(kafka)
-        self._config, self._name = access.client(own | {"error_cb": Refusals(access, log_refusal)}), name
+        self._config, self._name = access.client(properties | {"error_cb": Refusals(access, log_refusal)}), name
         self._is_on_demand = counts_from is not None
         # By topic: the partition counts in use, and those that Kafka reported last, which may be higher.
         self._partition_counts: dict[str, int] = {} if counts_from is None else counts_from._partition_counts
@@ -97,7 +101,8 @@ class TaskProducer:
         self._held: list[_HeldSend] = []
         self._held_records, self._held_lock = 0, threading.Lock()
         self._timeout_s, self._metadata_timeout_s = timeout_s, METADATA_TIMEOUT_S
-        self._sends_with_reports: set[_DeliveryReports] = set()  # from the current poll; polling thread only
+        # The sends that received delivery reports during the current poll. Only the polling thread uses this set.
+        self._sends_with_reports: set[_DeliveryReports] = set()
         self._stopping = threading.Event()
         self._client_and_thread: tuple[Producer, threading.Thread] | None = None
         # The number of threads inside `send`, and when the last one left it.
@@ -112,7 +117,7 @@ class TaskProducer:
         on_answers: Callable[[list[Answer]], None],
         fixed_partition: int | None = None,
     ) -> None:
-        """Queue records without waiting. Task keys are held back until the topic's partition count is known.
+        """Queue records without waiting. Records with a task's key are held until the partition count is known.
 
         Args:
             topic: The topic.
@@ -141,8 +146,8 @@ class TaskProducer:
         fixed_partition: int | None,
     ) -> None:
         """Queue the records in one batch per partition, and report those that the client library refuses."""
-        # `together` is the number of consecutive task IDs that share a partition.
-        together, partitions = keys_together(topic), self._partition_counts.get(topic, 0)
+        # `group_size` is the number of consecutive task IDs that share a partition.
+        group_size, partitions = keys_together(topic), self._partition_counts.get(topic, 0)
         if not partitions and fixed_partition is None and any(len(key) == KEY_BYTES for key, _ in records):
             return self._hold(_HeldSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
         reports = _DeliveryReports(on_answers, self._sends_with_reports)
@@ -150,7 +155,7 @@ class TaskProducer:
         # choose.
         batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
         for index, (key, value) in enumerate(records):
-            partition = partition_of(key, together, partitions) if partitions else -1
+            partition = partition_of(key, group_size, partitions) if partitions else -1
             partition = partition if fixed_partition is None else fixed_partition
             indexes, messages = batches.setdefault(partition, ([], []))
             indexes.append(index)
@@ -176,24 +181,24 @@ class TaskProducer:
         reasons: list[str | None] = ["no acknowledgement from Kafka in time"] * len(records)
         if not records:
             return reasons
-        indexes: dict[str, list[int]] = {}
+        indexes_by_topic: dict[str, list[int]] = {}
         for index, (topic, _, _) in enumerate(records):
-            indexes.setdefault(topic, []).append(index)
+            indexes_by_topic.setdefault(topic, []).append(index)
         unanswered = len(records)
         lock, all_answered = threading.Lock(), threading.Lock()
         all_answered.acquire()  # used as an event: the last answer releases it
 
-        def answer(of_topic: list[int], answers: list[Answer]) -> None:
+        def answer(topic_indexes: list[int], answers: list[Answer]) -> None:
             nonlocal unanswered
             with lock:
                 for index, reason in answers:
-                    reasons[of_topic[index]] = reason
+                    reasons[topic_indexes[index]] = reason
                 unanswered -= len(answers)
                 if unanswered == 0:
                     all_answered.release()
 
-        for topic, of_topic in indexes.items():
-            self.send(topic, [records[index][1:] for index in of_topic], partial(answer, of_topic))
+        for topic, topic_indexes in indexes_by_topic.items():
+            self.send(topic, [records[index][1:] for index in topic_indexes], partial(answer, topic_indexes))
         all_answered.acquire(timeout=max(0.0, timeout_s))
         with lock:
             return list(reasons)
@@ -237,7 +242,10 @@ class TaskProducer:
             return True
 
     def _refresh_partition_counts(self, producer: Producer) -> None:
-        """Refresh the partition counts. Added partitions are used one refresh later, when a node reads them."""
+        """Refresh the partition counts.
+
+        A higher count takes effect one refresh later, which gives the nodes time to start reading the new partitions.
+        """
         with contextlib.suppress(KafkaException):
             topics = producer.list_topics(timeout=METADATA_TIMEOUT_S).topics
             seen = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions}
@@ -327,13 +335,13 @@ def record_position(message: Message) -> tuple[str, int, int]:
 
 def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> Consumer:
     """Return a consumer that is assigned all partitions of `topics`, from their start. Raises `Unavailable`."""
-    own = QUIET | {
+    properties = QUIET | {
         "group.id": "unused",
         "auto.offset.reset": "earliest",  # if records were deleted in the meantime
         "enable.auto.commit": False,
         "reconnect.backoff.max.ms": 1_000,
     }
-    consumer = Consumer(KafkaAccess.of(kafka).consumer(own))
+    consumer = Consumer(KafkaAccess.of(kafka).consumer(properties))
     try:
         found = consumer.list_topics(timeout=timeout_s).topics
     except KafkaException as error:
@@ -353,7 +361,8 @@ def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, ti
 class MockBroker:
     """librdkafka's in-process broker, for the demo only: it forgets everything when this process ends.
 
-    It cannot create topics on request, but does so when a producer asks about them: name all that will be used.
+    The broker has no API for creating topics, but it creates a topic when a producer requests its metadata. `start`
+    does that for each of `topics`, which must therefore list every topic that will be used.
     """
 
     def __init__(self, topics: Sequence[str]) -> None:

@@ -2,8 +2,8 @@
 
 A *dead record* is msgpack `[reason, original record, details]`; older ones have no details. A *settlement* is a msgpack
 map with the same Kafka key, written when an operator retries the task under a new key or discards it. It follows the
-dead record in the same partition, so both are replicated, retained and restored together. A task that is dead never
-runs again under its key (its ID), so one settlement is all that it needs.
+dead record in the same partition, so both are replicated, retained and restored together. A dead task never runs
+again under the same key (its ID), so each key needs at most one settlement.
 """
 
 from __future__ import annotations
@@ -66,6 +66,7 @@ class Settlement:
     new_key: int = 0
 
     def sentence(self) -> str:
+        """Describe the settlement for display, for example "retried as 42 by alice"."""
         what = f"retried as {self.new_key}" if self.verb is Verb.RETRY else "discarded"
         return f"{what} by {self.who}"
 

@@ -1,7 +1,8 @@
 """The routes of the HTTP API.
 
-Each request becomes a call of the ordinary client with the caller's token, so validation, limits, deduplication and
-failover are those of gRPC. The web UI's cookie is never accepted, because browsers attach it without being asked.
+Each request is passed to the ordinary gRPC client with the caller's token, so validation, limits, deduplication and
+failover work exactly as they do over gRPC. The web UI's cookie is never accepted, because browsers attach it without
+being asked.
 """
 
 from __future__ import annotations
@@ -68,7 +69,13 @@ async def _cancel(client: AsyncClient, request: Request) -> Response:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One method of one path. `call` names the gRPC call whose role it needs, and `query` its query parameters."""
+    """One HTTP method of one path.
+
+    Attributes:
+        serve: Handles the request.
+        call: The name of the equivalent gRPC call. The caller needs the role that this call requires.
+        query: The names of the accepted query parameters.
+    """
 
     serve: Callable[[AsyncClient, Request], Awaitable[Response]]
     call: str

@@ -1,12 +1,18 @@
 """Interrupts the task on the main thread: with a timer at its timeout, or with a signal when it is cancelled.
 
-Python runs signal handlers on the main thread, between bytecodes or in an interrupted system call. They can therefore
-see which task is running, so a late signal never interrupts another task. A task is interrupted at most once; if it
-swallows the exception, the node kills the process.
+An *interrupt* raises `TimeLimitExceeded` or `TaskCancelled` inside the task. Tasks are identified by a positive
+*number*, and 0 means no task. Python runs signal handlers on the main thread, between bytecodes or in an interrupted
+system call. A signal handler can therefore check which task is running, so a late signal never interrupts another task.
+The exception is raised at most once; if the task swallows it, the node kills the process.
 
-A coroutine is first cancelled, and the exception is raised only if it is still running half a second later. A *foreign*
-handler, such as one in Java or C, cannot receive exceptions. The worker's *side thread*, which receives the node's
-commands, calls that handler's own interrupt function instead.
+Two kinds of task are treated differently:
+
+- A coroutine is first cancelled through asyncio. The exception is raised only if it still runs half a second later.
+- A *foreign* handler, such as one in Java or C, cannot receive exceptions. The worker's *side thread*, which receives
+  the node's commands, calls that handler's own interrupt function instead.
+
+The side thread calls `cancel` and `tick` with a lock that the main thread needs in order to start a task, so the next
+task cannot start during these calls.
 """
 
 from __future__ import annotations
@@ -25,8 +31,8 @@ from quorate.executor.handlers.foreign import ForeignError
 from quorate.executor.worker_process.calls import Interrupt
 
 COROUTINE_GRACE_S = 0.5
-INTERRUPTS = (TimeLimitExceeded, TaskCancelled)
-INTERRUPTED = (*INTERRUPTS, ForeignError)  # an interrupted task ends with one of these
+INTERRUPTS = (TimeLimitExceeded, TaskCancelled)  # the exceptions that an interrupt raises
+INTERRUPTED = (*INTERRUPTS, ForeignError)  # the exceptions with which an interrupted task, Python or foreign, ends
 
 
 class MainThreadInterrupt:
@@ -35,7 +41,7 @@ class MainThreadInterrupt:
     Attributes:
         running: The number of the task that can be interrupted now, or 0. Only the main thread writes it.
         interrupted: The number of the last task that was interrupted.
-        why: The exception with which that task was interrupted.
+        why: The exception class with which that task was interrupted.
         is_timer_set: Whether a SIGALRM is scheduled, possibly for an earlier task.
     """
 
@@ -45,8 +51,8 @@ class MainThreadInterrupt:
         self.why: Interrupt = TaskCancelled
         self.is_timer_set = False
         self._deadline_s = math.inf
-        self._deadline_task = 0  # the task that the deadline belongs to
-        self._cancelled = 0  # the number of the task for which the last SIGUSR1 was sent
+        self._deadline_task = 0  # the number of the task that was running at the last `set_timeout`
+        self._cancelled = 0  # the number of the task for which `cancel` last sent SIGUSR1
         self._foreign_interrupt: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
         self._coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None = None
         self._main = threading.main_thread().ident or 0
@@ -54,7 +60,7 @@ class MainThreadInterrupt:
         signal.signal(signal.SIGUSR1, self._on_cancel)
 
     def cancel(self, number: int) -> None:
-        """Interrupt the task if it is running. The side thread calls this while no other task can start."""
+        """Interrupt the task with this number, if it is the one that is running."""
         if self.running != number:
             return
         if self._foreign_interrupt is not None:
@@ -69,7 +75,7 @@ class MainThreadInterrupt:
         return self._foreign_interrupt is not None and self._deadline_s < math.inf
 
     def tick(self, now_s: float) -> None:
-        """Interrupt a foreign handler at its timeout. The side thread calls this while no other task can start."""
+        """Interrupt the running foreign handler if its deadline has passed."""
         if self.has_foreign_deadline and now_s >= self._deadline_s and self.running == self._deadline_task:
             self._interrupt_foreign(TimeLimitExceeded)
 
