@@ -2,8 +2,8 @@
 
 Usage: `python -m bench [--full] [--only NAME ...] [--output DIR]`
 
-Each benchmark runs in its own process, so that a failure or hang does not affect the others, and with `--quick` unless
-`--full` is given. Their reports are written to `results.jsonl` and drawn by `plots/charts.py`.
+Each benchmark runs in its own process, so that a failure or hang does not affect the others. Unless `--full` is given,
+each one gets the `--quick` option. The reports are written to `results.jsonl` and drawn by `plots/charts.py`.
 """
 
 from __future__ import annotations

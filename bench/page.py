@@ -2,9 +2,10 @@
 
 Usage: `python -m bench.page [--json] [--quick]`
 
-The figures cover the threads that serve the page and its requests to other nodes, on three nodes: without a viewer,
-with the first page open on an idle cluster, and with it open while a backlog runs at full speed. Identifying the
-threads needs py-spy (`pip install -e '.[bench]'`) and permission to inspect processes.
+The benchmark runs three nodes, and counts the CPU time of the threads that serve the UI and its requests to other
+nodes. It measures three cases: no viewer, the start page open on an idle cluster, and the start page open while a
+backlog runs at full speed. Identifying the threads needs py-spy (`pip install -e '.[bench]'`) and permission to inspect
+processes.
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ FIRST_PAGE = "/live?parts=summary,cluster,history"  # the stream of updates for 
 # Prefixes of the names of the threads whose CPU time is counted.
 WEB_THREADS = ("web", "asyncio", "page")
 API_THREADS = ("quorate-api",)  # they serve other nodes, and this benchmark's client, which is idle meanwhile
-SETTLED_S = 5.0
+WARM_UP_S = 5.0  # the pause before a measurement
 BUSY_PER_S = 50_000  # the target throughput of the busy cluster
 
 
 @contextlib.contextmanager
 def page_open(page: str) -> Iterator[None]:
-    """Keep the page's live stream open and read it, as a browser does."""
+    """Keep the start page's live stream open and read it, as a browser does. `page` is the base URL of the UI."""
     connection = http.client.HTTPConnection(page.removeprefix("http://"), timeout=30)
     connection.request("GET", FIRST_PAGE)
     response = connection.getresponse()
@@ -65,8 +66,8 @@ def cores_of_page(running: RunningCluster, seconds: float) -> float:
     time.sleep(seconds)
     after, took_s = ResourceUsage.now(processes), time.monotonic() - began
     names = {thread: name for process in processes for thread, name in thread_names(process.pid).items()}
-    served = [thread for thread, name in names.items() if name.startswith(WEB_THREADS + API_THREADS)]
-    return sum(after.cpu_ns.get(thread, 0) - before.cpu_ns.get(thread, 0) for thread in served) / 1e9 / took_s
+    counted = [thread for thread, name in names.items() if name.startswith(WEB_THREADS + API_THREADS)]
+    return sum(after.cpu_ns.get(thread, 0) - before.cpu_ns.get(thread, 0) for thread in counted) / 1e9 / took_s
 
 
 def main() -> None:
@@ -78,13 +79,13 @@ def main() -> None:
         for number in range(0 if skip_reason else rounds):
             with running_cluster(directory / str(number), HANDLERS, kafka, workers=1, web=True) as running:
                 page = str(running.nodes[0]["web"])
-                time.sleep(SETTLED_S)
+                time.sleep(WARM_UP_S)
                 values["nobody_looks"].append(cores_of_page(running, seconds))
                 with page_open(page):
-                    time.sleep(SETTLED_S)
+                    time.sleep(WARM_UP_S)
                     values["page_open"].append(cores_of_page(running, seconds))
                     fill_lane(running, kafka, tasks)  # writes a backlog of no-op tasks to Kafka
-                    time.sleep(SETTLED_S / 2)
+                    time.sleep(WARM_UP_S / 2)
                     before, began = running.client.nodes()[0].executed, time.monotonic()
                     values["page_open_busy"].append(cores_of_page(running, seconds))
                     ran = running.client.nodes()[0].executed - before

@@ -2,9 +2,10 @@
 
 Usage: `python -m bench.recovery [--json] [--quick]`
 
-Three nodes receive 2,000 tasks of 2 ms. When a third have run, one node is killed with SIGKILL and restarted
-immediately. Each run of a task appends the task's key (its ID) to a file. That is its *effect*, which is counted
-independently of the cluster. Every round tests at-least-once and exactly-once tasks, and kills a different node.
+Three nodes receive 2,000 tasks that take 2 ms each. After one third of the tasks have run, one node is killed with
+SIGKILL and restarted immediately. Each run of a task appends the task's key (its ID) to a file. That is its *effect*,
+which is counted independently of the cluster. Every round tests at-least-once and exactly-once tasks, and kills a
+different node.
 """
 
 from __future__ import annotations
@@ -30,10 +31,10 @@ MODULES = ("bench.handlers.guarantee_handlers",)
 NODES = 3
 TASKS = 2_000
 WARM_TASKS = 600
-SHARE_BEFORE = 1 / 3  # fraction of the tasks that run before the kill
+FRACTION_BEFORE_KILL = 1 / 3
 POLL_INTERVAL_S = 0.005
 STARTED_WITHIN_S = 30.0
-DONE_WITHIN_S = 60.0  # the same time that other task queues were given
+DONE_WITHIN_S = 60.0  # as in the comparison with other task queues in docs/develop/figures.md
 FINAL = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED)
 HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
 
@@ -48,14 +49,14 @@ class Recovery:
 
 
 def recover(kafka: str, directory: Path, handler: str, *, victim: int) -> Recovery:
-    """Run the workload and kill the node with the zero-based index `victim`. `directory` must be new."""
+    """Run the workload, kill node number `victim` (from 0) and measure the recovery. `directory` must be new."""
     effects = directory / "effects"
     with running_cluster(directory / "cluster", MODULES, kafka) as running:
         client, killed = running.client, str(running.nodes[victim]["name"])
         warm = client.submit_many(handler, [(str(directory / "warm"),)] * WARM_TASKS)
         client.wait([handle.key for handle in warm], timeout_s=DONE_WITHIN_S)
         keys = [handle.key for handle in client.submit_many(handler, [(str(effects),)] * TASKS)]
-        done_before = await_runs(effects, round(TASKS * SHARE_BEFORE))
+        done_before = await_runs(effects, round(TASKS * FRACTION_BEFORE_KILL))
         killed_at = time.monotonic()
         running.cluster.kill(killed)
         running.cluster.start_node(killed)

@@ -28,6 +28,7 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
     sent: list[None] = []  # one element per record: a counter that threads can increase without a lock
 
     def submit(_due: float = 0.0) -> None:
+        """Produce one record. `open_loop` passes the time at which the call was due, which is not needed here."""
         sent.append(None)
         (error,) = producer.produce_many([(topic, bytes(8), TIMESTAMP.pack(time.monotonic_ns()))], timeout_s=TIMEOUT_S)
         if error is not None:
@@ -35,7 +36,8 @@ def round_trips_s(kafka: str, *, per_s: float, seconds: float, threads: int) -> 
 
     try:
         with _reading(kafka, topic) as trips_s:
-            _repeat_until_received(submit, trips_s, 1)  # wait until the consumer has its partitions
+            # Warm up: produce until the consumer receives a first record, then wait for the remaining ones.
+            _repeat_until_received(submit, trips_s, 1)
             _repeat_until_received(lambda: time.sleep(0.01), trips_s, len(sent))
             warm_up_records = len(sent)
             open_loop(submit, per_s=per_s, seconds=seconds, threads=threads)

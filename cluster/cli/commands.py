@@ -11,7 +11,7 @@ import typer
 from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
-# The commands in each panel of `quorate --help`, in order. A key is the commands' package and the panel's title.
+# The commands in each panel of `quorate --help`, in order, as {(package, panel title): command names}.
 _PANELS = {
     ("local", "Try it locally"): ("demo", "up", "down"),
     ("submitting", "Submit and follow tasks"): (
@@ -31,7 +31,8 @@ _PANELS = {
     ("deployment", "Deploy and maintain"): ("node", "worker", "member", "topics", "certs", "ledger", "chaos"),
 }
 _PANEL_OF = {name: panel for panel, names in _PANELS.items() for name in names}
-_MODULES = dict.fromkeys(("pause", "resume", "purge"), "limit")  # any other command is in the module of its name
+# Each command is defined in a module of the same name, except for these, which are in `limit.py`.
+_MODULES = dict.fromkeys(("pause", "resume", "purge"), "limit")
 
 
 class Commands(Mapping[str, Any]):

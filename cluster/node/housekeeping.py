@@ -1,8 +1,7 @@
 """The thread that applies changed limits, broadcasts this node's status and counts the backlog.
 
-The status (`NodeNews`) tells the other nodes about this node's handlers, load and running tasks. The backlog is the
-cluster's unfinished work, which is counted from the statuses of all nodes. `KeyService` is this node's access to the
-ledger, the state that Raft replicates. It also carries the statuses.
+The status (a `NodeNews`) tells the other nodes about this node's handlers, load and running tasks. The backlog is the
+cluster's unfinished work, which is counted from the statuses of all nodes.
 """
 
 from __future__ import annotations
@@ -29,7 +28,17 @@ STATUS_EVERY_S = 1.0
 
 
 class Housekeeping:
-    """The `housekeeping` thread. It also calls each of `chores`, about once a second and after a change of limits."""
+    """The `housekeeping` thread, which does its work about once a second and after each change of limits.
+
+    Args:
+        keys: This node's connection to the Raft group, over which the status is broadcast.
+        others: The statuses received from the other nodes.
+        absent: Remembers the handlers that remote workers had before this node restarted, until they are loaded again.
+        flow: The thread that dispatches tasks to the executor.
+        reports: The progress reports of running tasks.
+        chores: Further functions to call on each pass.
+        failed: Called with the exception if the thread fails.
+    """
 
     def __init__(
         self,
@@ -55,7 +64,7 @@ class Housekeeping:
 
     def stop(self, timeout_s: float = 5.0) -> None:
         self._thread.stopping.set()
-        self._limits.has_changed.set()
+        self._limits.has_changed.set()  # wakes `_run`
         self._thread.stop(timeout_s)
 
     def _run(self) -> None:
@@ -76,14 +85,15 @@ class Housekeeping:
         is_drained = self._settings.listen in drained_nodes(self._limits.state())
         lanes = {lane.value: LaneLoad(slots=one.slots, mean_s=one.mean_s) for lane, one in statistics.lanes.items()}
         handlers = dict(self._executor.handlers)
-        running = {name: count for name, (_, count) in self._executor.use(handlers).items() if count}
+        queued_and_running = self._executor.use(handlers)
+        running = {name: count for name, (_queued, count) in queued_and_running.items() if count}
         return NodeNews(
             name=self._settings.name,
             api=self._settings.api,
             lanes={} if is_drained else lanes,
             in_flight=self._flow.keys_in_flight(KEYS_MAX),
             handlers=tuple(sorted(self._executor.handlers)),
-            absent=tuple(self._absent.days),
+            absent=tuple(self._absent.days),  # the keys of `days` are handler names
             parameters={
                 name: one.parameters for name, one in self._executor.handlers.items() if one.parameters is not None
             },
@@ -92,7 +102,7 @@ class Housekeeping:
             running=running,
             max_running={name: limit for name in running if (limit := handlers[name].max_running)},
             max_rate={name: one.max_rate for name, one in handlers.items() if one.max_rate},
-            index=self._flow.summary,
+            index=self._flow.summary,  # the unfinished tasks in this node's partitions
             delayed=self._topics.delayed,
             has_waiters=self._flow.has_waiters,
             progress={

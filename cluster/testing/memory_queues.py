@@ -35,7 +35,7 @@ class MemoryQueues:
     _now_ms: Callable[[], int]
 
     def queues(self) -> QueuesView:
-        """Count each handler's waiting, running and in-doubt tasks, and find since when the oldest has waited."""
+        """Count each handler's waiting, running and in-doubt tasks, and report when its oldest waiting task was due."""
         counts, since_ms = Counter[tuple[str, str]](), dict[str, int]()
         for state, task, envelope in self._unfinished():
             counts[envelope.handler, state] += 1
@@ -59,13 +59,13 @@ class MemoryQueues:
         """Return one page of the tasks in `state`."""
         query = Query.of(state, handler, tenant, with_arguments, cursor, limit)
         views = [
-            query.view(task.key, envelope, task.priority, 0 if state in (WAITING, RUNNING) else task.due_ms)
+            query.view(task.key, envelope, task.priority, due_ms=0 if state in (WAITING, RUNNING) else task.due_ms)
             for its_state, task, envelope in self._unfinished()
             if its_state == state and query.matches(envelope.handler, tenant_of(envelope.options))
         ]
-        first = FirstTasks(query)  # keeps the tasks that belong on the requested page
-        first.add(replace(view, node=NODE) if state == RUNNING else view for view in views)
-        return first.page()
+        collector = FirstTasks(query)  # keeps the tasks that belong on the requested page
+        collector.add(replace(view, node=NODE) if state == RUNNING else view for view in views)
+        return collector.page()
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         """Make delayed tasks and retries due now."""

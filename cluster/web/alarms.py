@@ -19,6 +19,8 @@ STALL_S = 60.0  # a lane is stalled if a task has waited this long and none is r
 
 
 class Level(StrEnum):
+    """The severity of an alarm, from highest to lowest: an error, a warning or a notice."""
+
     BAD = "bad"  # work is blocked, or soon may be
     ODD = "odd"  # an operator should investigate
     NOTE = "note"  # an intended state, such as a pause
@@ -65,10 +67,10 @@ def _member_alarms(
 
 def _lane_alarms(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
     for lane in LANES:
-        parts = [part for view in views for part in view.lanes if part.lane == lane]
+        loads = [load for view in views for load in view.lanes if load.lane == lane]  # one per node
         is_paused = any(entry.paused for view in views for entry in view.backlog if entry.lane == lane)
-        waiting, running = sum(part.waiting for part in parts), sum(part.running for part in parts)
-        since_ms = min((part.waits_since_ms for part in parts if part.waits_since_ms), default=0)
+        waiting, running = sum(load.waiting for load in loads), sum(load.running for load in loads)
+        since_ms = min((load.waits_since_ms for load in loads if load.waits_since_ms), default=0)
         if is_paused:
             yield _alarm(Level.NOTE, f"Lane {lane} is paused.", "limits")
         elif waiting and not running and since_ms and now_ms - since_ms > STALL_S * 1000:
@@ -86,8 +88,8 @@ def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView
         yield _alarm(Level.ODD, text, "doubts")
     if dead := counters.get("dead_open", 0):
         yield _alarm(Level.ODD, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
-    if doubles := counters.get("double_effects", 0):
-        yield _alarm(Level.ODD, f"{doubles:,} tasks may have taken effect twice.", "doubts")
+    if double_effects := counters.get("double_effects", 0):
+        yield _alarm(Level.ODD, f"{double_effects:,} tasks may have taken effect twice.", "doubts")
     for one in () if handlers is None else handlers.waiting:
         text = f"{one.tasks:,} tasks are queued for the handler {one.handler}, which no node has. Deploy or rename it."
         yield _alarm(Level.ODD, text, "handlers")

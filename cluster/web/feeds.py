@@ -1,8 +1,9 @@
 """Streams the live data of the web UI to browsers, as server-sent events.
 
-A *part* is one section of that data, such as the lanes, and a *reader* is a connected browser. A part is built once for
-all its readers, and only while it has any. An expensive part is built less often, so that a cluster of fifty nodes
-costs this node no more than a cluster of three. A slow reader skips intermediate states and gets the newest.
+A *part* is one section of that data, such as the cluster summary. A *reader* is one browser connection, and a `Visitor`
+holds its credentials. A part is built once for all its readers, and only while it has any. An expensive part is built
+less often, so that a cluster of fifty nodes costs this node no more than a cluster of three. A slow reader skips
+intermediate states and gets the newest.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Part:
 
 
 class _Feed:
-    """The newest state of one part. Each update sets `updated` and replaces it with a new event."""
+    """The newest state of one part. Each update sets the event `updated`, then creates a new one for the next."""
 
     def __init__(self) -> None:
         self.readers = 0
@@ -78,7 +79,7 @@ class Feeds:
         """End all streams."""
         self._is_closed = True
         for feed in self._feeds.values():
-            feed.publish(feed.newest)
+            feed.publish(feed.newest)  # wakes the streams, which then see `_is_closed`
 
     async def stream(self, names: Sequence[str], visitor: Visitor) -> AsyncIterator[str]:
         """Yield server-sent events, each named after its part, until the reader disconnects."""

@@ -1,16 +1,18 @@
 """A set of 63-bit keys, split into shards of 2^26 keys so that no single operation takes long.
 
-The replicated ledger stores the keys (integer IDs) of executed tasks in such sets. The functions at the top are set
-operations on `Keys`, a plain dict with one bitmap per shard, in which a command's keys are passed around.
+The replicated ledger stores the keys (integer IDs) of executed tasks in a `ShardedBitmap`. A key's high bits are its
+shard's *number*, and the shard stores only the *low* 26 bits. A batch of keys to add or look up is passed as `Keys`, a
+plain dict with one bitmap (a *part*) per shard. The functions at the top are conversions and set operations for `Keys`.
 
-pyroaring holds the GIL during each call. Copying one 64-bit bitmap of a billion keys takes 0.8 s. Shards of 2^32 keys
-hardly help, because dense keys all fall into the first one (half full, it takes 95 ms to copy and 158 ms to optimize
-and serialize). A shard of 2^26 keys takes at most 6 and 9 ms, and far less than 1 ms when it is dense.
+The set is sharded because pyroaring holds the GIL during each call, which stalls all other threads. Copying a single
+bitmap of a billion keys takes 0.8 s, and copying a half-full shard of 2^32 keys still takes 95 ms. A shard of 2^26 keys
+takes at most 6 ms to copy, and 9 ms to optimize and serialize.
 
-A shard with few keys is a sorted array, which is replaced on each change. A million keys scattered over 10^12 then take
-6 bytes each. Bitmaps would take 77, because nearly every key needs its own container.
+A shard with few keys is stored as a sorted array instead of a bitmap, to save memory. A million keys scattered over a
+range of 10^12 take 6 bytes per key in arrays, but 77 bytes per key in bitmaps.
 
-Freezing is copy-on-write: after `freeze`, each bitmap is copied before its first change. Any thread may use `in`.
+Snapshots are copy-on-write. `freeze` captures the current shards without copying them, and each bitmap is then copied
+before its first change. Arrays are never changed in place. One thread changes the set, and any thread may use `in`.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from quorate.consensus.ledger.little_endian import from_bytes, to_bytes
 SHARD_BITS = 26
 SHARD_KEYS = 1 << SHARD_BITS
 MASK = SHARD_KEYS - 1
-PIECE_BYTES = 64 * 1024  # a snapshot piece ends at this size or at PIECE_SHARDS shards, whichever comes first
+PIECE_BYTES = 64 * 1024  # a snapshot is written in pieces, each ending at this size or at PIECE_SHARDS shards
 PIECE_SHARDS = 256
 
 SPARSE_KEYS_MAX = 2048  # limit for a shard stored as an array: 8 kB, copied in a microsecond or two
@@ -126,8 +128,8 @@ class ShardedBitmap:
         return self._count
 
     def common(self, keys: Keys) -> Keys:
-        """Return those of `keys` that are in the set."""
-        found: Keys = {}
+        """Return the intersection of `keys` and this set, as one bitmap per shard."""
+        shared: Keys = {}
         for number, part in keys.items():
             shard = self._shards.get(number)
             if shard is not None:
@@ -136,11 +138,11 @@ class ShardedBitmap:
                 else:
                     both = (shard if isinstance(shard, BitMap) else BitMap(shard)) & part
                 if both:
-                    found[number] = both
-        return found
+                    shared[number] = both
+        return shared
 
     def found(self, keys: Sequence[int]) -> set[int]:
-        """Return those of `keys`, in any order, that are in the set. For many keys, this is 10x faster than `in`."""
+        """Like `common`, but for a non-empty sequence of plain keys. For many keys, this is 10x faster than `in`."""
         return set(to_list(self.common(from_keys(keys))))
 
     def add(self, keys: Keys) -> None:
@@ -166,6 +168,7 @@ class ShardedBitmap:
         return _pieces(frozen)
 
     def load(self, pieces: Sequence[bytes]) -> None:
+        """Replace the contents of the set with a snapshot from `freeze`."""
         shards: dict[int, Shard] = {}
         for piece in pieces:
             for number, is_bitmap, data in msgpack.unpackb(piece):
@@ -183,6 +186,7 @@ def _has(shard: Shard, low: int) -> bool:
 
 
 def _merged(shard: array[int], part: BitMap) -> array[int]:
+    """Return a new sorted array with the keys of both `shard` and `part`."""
     if len(part) > FEW_KEYS:
         merged: array[int] = (BitMap(shard) | part).to_array()
         return merged
@@ -193,6 +197,7 @@ def _merged(shard: array[int], part: BitMap) -> array[int]:
 
 
 def _pieces(shards: dict[int, Shard]) -> Iterator[bytes]:
+    """Serialize the shards in pieces. Each piece is a msgpack list of `(shard number, is_bitmap, data)`."""
     piece: list[tuple[int, bool, bytes]] = []
     size = 0
     for number in sorted(shards):

@@ -3,8 +3,9 @@
 A frame is a big-endian u32 length, the big-endian u32 CRC32C of the body, and the body: a msgpack map with a "type".
 The CRC is needed because TCP's checksum has only 16 bits and does not cover faulty memory.
 
-Invalid bytes raise `FrameError` and use no more memory than one frame. A body contains only plain data, with strings or
-bytes as map keys. Pickles and extension types are not allowed, so a peer can never have a class instantiated.
+Invalid input raises `FrameError`, and cannot make the reader use more memory than one frame. A body contains only plain
+data, with strings or bytes as map keys. Pickles and extension types are not allowed, so a peer cannot make this node
+instantiate a class.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Any, NoReturn
 import msgpack
 from crc32c import crc32c
 
-FRAME_BYTES_MAX = 1 << 20  # well above an entry (under 64 KiB) and a snapshot chunk (128 KiB by default)
+FRAME_BYTES_MAX = 1 << 20  # well above a Raft log entry (under 64 KiB) and a snapshot chunk (128 KiB by default)
 HANDSHAKE_BYTES_MAX = 4096  # the frame limit until the handshake has identified the peer
 ITEMS_MAX = 65_536  # per list, because msgpack allocates memory for the declared length before it reads the items
 _HEAD = struct.Struct(">II")

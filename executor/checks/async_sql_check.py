@@ -25,8 +25,8 @@ class AsyncSqlCheck:
     Both versions use the same table and rows, so a handler can switch between them.
 
     Args:
-        connect: Function that returns an awaitable of a new connection, such as `lambda:
-            psycopg.AsyncConnection.connect(DSN)`.
+        connect: Function that returns an awaitable of a new connection, such as
+            `lambda: psycopg.AsyncConnection.connect(DSN)`.
         table: Name of the table that stores the keys, optionally with a schema. It is created if it is missing.
         scope: Name that separates clusters which share the table: up to 64 letters, digits, dots and underscores.
 
@@ -35,7 +35,7 @@ class AsyncSqlCheck:
     """
 
     is_fencing = True
-    settle_s = 0.0
+    settle_s = 0.0  # a fencing check need not wait for a late effect before it is called
 
     def __init__(self, connect: Callable[[], Any], *, table: str = TABLE, scope: str = "") -> None:
         self._connect = connect

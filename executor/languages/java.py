@@ -1,8 +1,8 @@
 """Runs Java handlers in a JVM inside the worker process. The JVM starts after the fork.
 
-Each jar has its own class loader. JPype makes the calls, and arguments and results are passed in encoded form to avoid
-a second conversion. Java code runs on the calling Python thread, so that thread's CPU clock includes it. It releases
-the GIL while it runs.
+Each jar has its own class loader. JPype makes the calls. Arguments and results cross as encoded bytes, so that they
+need not be converted to Python objects and then again to Java objects. Java code runs on the calling Python thread, so
+its CPU time is counted for that thread. JPype releases the GIL while Java code runs.
 
 Python exceptions cannot be raised inside the JVM, so a task is stopped with a Java thread interrupt.
 
@@ -90,8 +90,8 @@ def _start(options: Sequence[str]) -> Any:
         )
     except (HandlerError, OSError, RuntimeError, ValueError) as error:
         raise HandlerLoadError(f"the JVM cannot be started: {error}") from error
+    # Replace JPype's exit handler with `Runtime.exit`, which runs the shutdown hooks without waiting for other threads.
     jpype.config.onexit = False
-    # `Runtime.exit` runs the shutdown hooks without waiting for other threads.
     atexit.register(jpype.JClass("java.lang.Runtime").getRuntime().exit, 0)
     jpype.JClass("io.quorate.runner.Output").install()
     return jpype
@@ -110,14 +110,20 @@ def _handlers(jpype: Any, path: str) -> list[tuple[Handler, Any]]:
         raise HandlerLoadError(f"{path}: {error}") from None
     if not declared:
         raise HandlerLoadError(f"no class in {path} implements io.quorate.Handler")
+    # `Jar.call` runs nothing: it returns a `Call` object for the handler.
     return [(each, jar.call(index, each.name)) for index, each in enumerate(declared)]
 
 
 class JavaThread:
     """The state of one thread that runs Java handlers.
 
-    Each thread has a Java object of the class `Seat`, which runs handlers on it. `run_handler` and `stop` are that
-    object's methods. `run_number` counts the thread's runs, and `task` is the task of the latest run.
+    Its Java counterpart is an `io.quorate.runner.Seat`, of which there is one per thread.
+
+    Attributes:
+        run_handler: `Seat.run`, which runs a handler on the calling thread.
+        stop: `Seat.stop`, which interrupts the run with a given number.
+        run_number: The number of the thread's latest run.
+        task: The task of that run.
     """
 
     __slots__ = ("run_handler", "run_number", "stop", "task")
@@ -183,7 +189,7 @@ def _result(response: bytes) -> Encoded | None:
         result, printed = values
         sys.stdout.write(printed)
         return None if result is None else Encoded(result)
-    text, trace, classes, after_s, is_final, printed = values
+    message, stack_trace, class_names, retry_after_s, is_final, printed = values
     if printed is not None:
         sys.stdout.write(printed)
-    raise ForeignError(text, trace, classes, after_s=after_s, is_final=is_final)
+    raise ForeignError(message, stack_trace, class_names, after_s=retry_after_s, is_final=is_final)

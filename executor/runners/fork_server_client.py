@@ -1,10 +1,10 @@
-"""Starts the fork server, requests worker processes from it, and receives their starts and exits.
+"""Starts the fork server, requests worker processes from it, and reports when they start and exit.
 
 The *fork server* is a single-threaded helper process that forks on behalf of the node, which has threads and cannot
 fork safely. Each worker process, or *runner*, is identified by the `number` in its request.
 
-Only the executor's main loop uses this module. Only `close` blocks: for up to `CLOSE_S`, and as long again if it must
-kill the server.
+This module is used only by the executor's main loop. No method blocks except `close`, which waits up to `CLOSE_S` for
+the server to exit, and as long again if it must kill the server.
 """
 
 from __future__ import annotations

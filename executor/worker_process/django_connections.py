@@ -3,9 +3,9 @@
 Otherwise a connection that the database has closed fails every later task of its worker, and idle workers use up the
 database's connection slots. Django is never imported here: nothing happens until the application imports `django.db`.
 
-A connection belongs to one thread, and a plain handler uses its own thread's connection. All `sync_to_async` calls of a
-process, including the async ORM methods, run in one shared thread. That thread's connection stays open while any async
-task is running, unless it is broken.
+A connection belongs to one thread, and a synchronous handler uses its own thread's connection. All `sync_to_async`
+calls of a process, including the async ORM methods, run in one shared thread. That thread's connection stays open while
+any async task is running, unless it is broken.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ from functools import cache
 from importlib.util import find_spec
 from typing import Any
 
-DJANGO = "django.db"
+DJANGO_DB = "django.db"
 
 _async_tasks: set[object] = set()  # a token for each async task that is running
-_queued: dict[bool, Future[None]] = {}  # the shared thread's latest `_close` job, by its `only_broken`
+# The latest `_close` job submitted to the shared thread, for each value of `only_broken`.
+_queued: dict[bool, Future[None]] = {}
 
 
 def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Callable[..., Any]:
@@ -34,7 +35,7 @@ def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Call
         try:
             return function(*args, **kwargs)
         finally:
-            if DJANGO in modules:
+            if DJANGO_DB in modules:
                 close_connections()
 
     async def call_async(*args: Any, **kwargs: Any) -> Any:
@@ -43,7 +44,7 @@ def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Call
             return await function(*args, **kwargs)
         finally:
             _async_tasks.discard(token)
-            if DJANGO in modules:
+            if DJANGO_DB in modules:
                 _close_in_shared_thread()
 
     return call_async if is_async else call
@@ -51,7 +52,7 @@ def closing_connections(function: Callable[..., Any], *, is_async: bool) -> Call
 
 def close_connections() -> None:
     """Close the connections of this thread and of the shared thread. A worker also calls it before its first task."""
-    if DJANGO in sys.modules:
+    if DJANGO_DB in sys.modules:
         _close(only_broken=False)
         _close_in_shared_thread()
 
@@ -65,8 +66,8 @@ def _close(*, only_broken: bool) -> None:
     """Close the calling thread's connections, or with `only_broken` just those that are no longer usable."""
     # The task has had its effect, so nothing that goes wrong here may fail it. Django may not even be configured.
     with suppress(Exception):
-        connections = sys.modules[DJANGO].connections
-        if "settings" not in vars(connections):  # never used; reading them would load Django's settings
+        connections = sys.modules[DJANGO_DB].connections
+        if "settings" not in vars(connections):  # no connection was used, and `all()` would load Django's settings
             return
         for connection in connections.all():
             with suppress(Exception):
@@ -81,7 +82,7 @@ def _is_usable(connection: Any) -> bool:
 
 
 def _close_in_shared_thread() -> None:
-    """Queue the closing without waiting. The thread runs jobs in order, so it precedes any later query."""
+    """Submit `_close` to the shared thread without waiting. Jobs run in order, so it runs before any later query."""
     thread = getattr(getattr(sys.modules.get("asgiref.sync"), "SyncToAsync", None), "single_thread_executor", None)
     if thread is None or not getattr(thread, "_threads", True):  # it has never run anything
         return

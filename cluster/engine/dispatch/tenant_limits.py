@@ -3,16 +3,21 @@
 An operator can limit how many tasks of a handler each tenant runs concurrently in the whole cluster. A handler and one
 of its tenants are the *subject* of such a limit. A subject's tasks are in one or more *queues*.
 
-The nodes divide each limit among themselves through the *ledger*, the state that Raft replicates. For each node, the
-ledger records a `Share`: how much of the limit the node has (`held`), and how much it could use (`wanted`). A node
-keeps a share only while it has tasks of the subject.
+The nodes divide each limit among themselves through the *ledger*, the state that Raft replicates. A node keeps a share
+only while it has tasks of the subject. Each subject has these numbers:
+
+- `total`: the cluster-wide limit.
+- `held`: the part of `total` that the ledger has granted to a node. It is stored in the node's `Share`.
+- `hold`: the value of `held` that this node asks for in a `ShareRequest`.
+- `wanted`: how much a node could use. It is stored in the `Share` too, so that other nodes release their excess.
+- `limit`: how many tasks this node may run concurrently. It is lowered before a share is released.
 
 The *dispatcher*, which picks the tasks to start, calls `room` to learn how many tasks of a queue may start, and `count`
-when tasks start or end. Another thread regularly calls `allot`, which updates the local limits from the ledger and
-returns the shares to request next.
+when tasks start or end. If none may start, it sets the queue aside until the queue appears in `woken`. Separately,
+`allot` is called regularly. It updates each `limit` from the ledger and returns the shares to request next.
 
-The ledger stores a bounded number of limits, so a node works on at most `SUBJECTS_MAX` subjects at a time. If there are
-more, they take turns.
+The ledger stores a bounded number of limits, so at most `SUBJECTS_MAX` subjects are active on a node at a time. If
+there are more, they take *turns* at being active.
 """
 
 from __future__ import annotations
@@ -27,10 +32,11 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share
 
 SUBJECTS_MAX = 300
-REQUEST_SUBJECTS_MAX = 300  # in one request to the ledger
-REQUEST_NEW_SUBJECTS_MAX = 50  # the same, for subjects of which this node has no share yet
+REQUEST_SUBJECTS_MAX = 300  # subjects per request that changes existing shares
+REQUEST_NEW_SUBJECTS_MAX = 50  # subjects per request for new shares
 AWAIT_S = 0.2  # how long a worker slot is kept free for a share that was just requested
-TURN_S = 2.0  # a subject yields after this long if others are waiting, or if the dispatcher has not used it
+# The length of a subject's turn while others are waiting. A subject that is unused for this long also loses its turn.
+TURN_S = 2.0
 
 
 def subject_of(queue: QueueId) -> str:
@@ -49,8 +55,9 @@ class TenantShares(NamedTuple):
     ) -> dict[str, ShareRequest]:
         """Return the part of `requests` to send to the ledger next.
 
-        Shares that shrink go first. If there are none, the other changes to existing shares are sent, and after those
-        the new subjects. New subjects are sent a few at a time, because the ledger refuses a request as a whole.
+        A request contains only one of these groups, the first that is not empty: shares that shrink, other changes to
+        existing shares, and new shares. New shares are requested a few at a time, because the ledger refuses a
+        request as a whole.
 
         `own_share` returns this node's share of a subject in the ledger, and `other_shares` those of the other nodes.
         """
@@ -68,7 +75,7 @@ class TenantShares(NamedTuple):
 
         changed = [name for name, request in self.requests.items() if is_change(name, request)]
         shrinking = [name for name in changed if self.requests[name].hold < own_share(name).held]
-        existing = [name for name in changed if any(own_share(name))]  # the ledger has a share or a demand of this node
+        existing = [name for name in changed if any(own_share(name))]  # `held` or `wanted` is not 0
         chosen = (shrinking or existing)[:REQUEST_SUBJECTS_MAX] or changed[:REQUEST_NEW_SUBJECTS_MAX]
         return {name: self.requests[name] for name in chosen}
 
@@ -79,11 +86,11 @@ class _Subject:
 
     Attributes:
         total: The cluster-wide limit.
-        since_s: When its turn started.
-        used_s: When the dispatcher last asked for it, or its share last grew.
+        since_s: The monotonic time at which its turn started.
+        used_s: The monotonic time at which `room` was last called for it, or `limit` last grew.
         limit: How many of its tasks this node may run concurrently.
-        is_blocked: Whether the limit has held a queue back.
-        queues: Its queues that have tasks.
+        is_blocked: Whether a queue is waiting because `limit` was reached.
+        queues: Its queues that have tasks, as an ordered set.
     """
 
     total: int
@@ -98,17 +105,18 @@ class TenantLimits:
     """Counts the dispatched tasks of each tenant. The caller serializes access.
 
     Attributes:
-        woken: Queues that were held back and may be dispatched again. The caller clears this.
-        has_news: Whether `allot` should be called soon. The caller resets it.
+        woken: An ordered set of the queues that the dispatcher should try again. The caller clears it.
+        has_news: Whether demand has changed, so that `allot` should be called soon. The caller resets it.
     """
 
     def __init__(self) -> None:
         self.woken: dict[QueueId, None] = {}
         self.has_news = False
-        self._running: Counter[str] = Counter()
-        self._subjects: dict[str, _Subject] = {}
-        self._awaiting_turn: dict[QueueId, int] = {}  # queues beyond `SUBJECTS_MAX`, with their cluster-wide limits
-        # By handler and kind (a named subset of its tasks): a subject without a share, and until when to keep a slot.
+        self._running: Counter[str] = Counter()  # dispatched tasks that have not ended, by subject
+        self._subjects: dict[str, _Subject] = {}  # the active subjects
+        self._awaiting_turn: dict[QueueId, int] = {}  # the queues that wait for a turn, each with its `total`
+        # Worker slots that are kept free until a share is granted, as {(handler, kind): (subject, deadline)}.
+        # A kind is a named subset of a handler's tasks.
         self._awaiting_share: dict[tuple[str, str], tuple[_Subject, float]] = {}
 
     def room(self, queue: QueueId, total: int, now: float) -> int:
@@ -122,14 +130,16 @@ class TenantLimits:
             subject = self._subjects[name] = _Subject(total, now, now)
         # Wait for a turn if there are too many subjects, or if this one has had its turn and others are waiting.
         if subject is None or (self._awaiting_turn and now - subject.since_s > TURN_S):
-            self.exhausted(queue)
+            self.exhausted(queue)  # treat the queue as empty, so that it no longer keeps the subject active
             self._awaiting_turn[queue] = total
             return 0
         if queue not in subject.queues:
             self.has_news = True
             if not subject.limit:
                 self._awaiting_share.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
-        subject.total, subject.used_s, subject.queues[queue] = total, now, None
+        subject.total = total
+        subject.used_s = now
+        subject.queues[queue] = None
         room = min(subject.limit, total) - self._running[name]
         subject.is_blocked = room <= 0
         return max(0, room)
@@ -137,7 +147,8 @@ class TenantLimits:
     def awaited(self, now: float) -> Collection[tuple[str, str]]:
         """Return the handlers and kinds for which to keep a worker slot free, because a share was just requested.
 
-        Otherwise another handler's long tasks would take every slot, and the unused share would be returned each time.
+        Without a free slot, another handler's long tasks could fill every slot before the share is granted. The share
+        would then go unused and be released, and the same would happen on every later request.
         """
         if self._awaiting_share:
             self._awaiting_share = {
@@ -155,7 +166,7 @@ class TenantLimits:
             self.has_news = True
 
     def count(self, queue: QueueId, change: int) -> None:
-        """Record that tasks of a queue were dispatched, or (if negative) have ended."""
+        """Add `change` to the number of running tasks: positive when tasks are dispatched, negative when they end."""
         name = subject_of(queue)
         self._running[name] += change
         if not self._running[name]:
@@ -198,11 +209,14 @@ class TenantLimits:
         # Give the free turns to waiting queues.
         for queue in list(self._awaiting_turn)[: SUBJECTS_MAX - len(self._subjects)]:
             subject = self._subjects.setdefault(subject_of(queue), _Subject(self._awaiting_turn.pop(queue), now, now))
-            self.woken[queue] = subject.queues[queue] = None
+            subject.queues[queue] = None
+            self.woken[queue] = None
         # Start by requesting 0 of every share. The loop overwrites this for the subjects that are still active.
-        totals, requests = dict.fromkeys(held_subjects, 0), dict.fromkeys(held_subjects, ShareRequest(0, 0, 0))
+        totals = dict.fromkeys(held_subjects, 0)
+        requests = dict.fromkeys(held_subjects, ShareRequest(limit=0, hold=0, wanted=0))
         for name, subject in self._subjects.items():
-            usage = LocalUsage(subject.total if subject.queues else 0, self._running[name], subject.limit)
+            queued = subject.total if subject.queues else 0  # a subject with any queued task wants the whole limit
+            usage = LocalUsage(queued, self._running[name], subject.limit)
             totals[name] = subject.total
             requests[name] = plan_share(subject.total, session, own_share(name), other_shares(name), usage, rotation)
             if requests[name].limit > subject.limit:
@@ -212,7 +226,10 @@ class TenantLimits:
         return TenantShares(totals, requests)
 
     def stop(self) -> TenantShares:
-        """Start nothing more until the next `allot`, because the node's lease on its shares is about to end."""
+        """Set every `limit` to 0 until the next `allot`, and return no requests.
+
+        A node holds its shares under a lease. This is called instead of `allot` when that lease is about to end.
+        """
         for subject in self._subjects.values():
             subject.limit = 0
         return TenantShares({}, {})

@@ -12,7 +12,7 @@ from quorate.cluster.engine.schedules.schedule_state import ScheduleState
 
 
 class Entry(NamedTuple):
-    """A schedule, its fire times, and when its next firing (one occurrence) is due, or None if none is."""
+    """A schedule, its fire times, and its next due time. `due_ms` is None if it is paused or will not fire again."""
 
     state: ScheduleState
     times: FireTimes
@@ -23,7 +23,7 @@ class Agenda:
     """The schedules in order of their next due time.
 
     Attributes:
-        open: The names of the schedules with firings that are not stored in Kafka yet.
+        open: The names of the schedules that have fired, but whose tasks are not all stored in Kafka yet.
         unreadable: By name, why this node cannot compute a schedule's fire times.
     """
 
@@ -34,7 +34,7 @@ class Agenda:
         self._heap: list[tuple[int, str]] = []  # outdated items are dropped when they are popped
 
     def follow(self, states: Mapping[str, ScheduleState]) -> None:
-        """Update the entries of the schedules that were added, changed or removed."""
+        """Bring the agenda in line with `states`, the current state of every schedule by name."""
         for name in [name for name in (*self._entries, *self.unreadable) if name not in states]:
             self._entries.pop(name, None)
             self.unreadable.pop(name, None)
@@ -65,6 +65,7 @@ class Agenda:
         """Create or replace the entry of a schedule. `known` is its previous entry."""
         (self.open.add if state.open else self.open.discard)(name)
         try:
+            # `number` is the version of the schedule's definition, which determines the fire times.
             is_same_version = known is not None and known.state.number == state.number
             times = known.times if known is not None and is_same_version else fire_times_of(state)
             at_ms = due_ms(state, times)

@@ -1,13 +1,21 @@
-"""Decides which past fire times are fired or skipped, and which firings may be stored now.
+"""Decides which of a schedule's due fire times create a task, and which are skipped.
 
-A *firing* is one occurrence of a schedule, which creates one task. The Raft leader decides on each fire time. A firing
-is then *open* until its task is stored in Kafka. The *misfire* policy says what to do with missed fire times, and the
-*overlap* policy what to do while the previous task is unfinished. `is_executed(key)` says whether the task with that ID
-has finished.
+A *fire time* is a time at which a schedule should run. Once it is due, the Raft leader calls `decide`, which either
+skips it or turns it into a *firing*. A firing creates one task, and is *open* until that task is stored in Kafka.
+`ScheduleState.decided_ms` records progress: every fire time up to it has been fired or skipped.
 
-A fire time is *late* while it waits for a leader or for Kafka, and *missed* after `LATE_MS`. The misfire policy does
-not apply to late fire times, because a leader change takes seconds. Once one fire time is missed, the policy applies to
-all past fire times together.
+The *misfire* policy applies when the oldest undecided fire time is *missed*, that is, overdue by more than `LATE_MS`.
+A shorter delay is normal, because a leader change takes seconds. Once the policy applies, it covers all due fire times:
+
+- `ALL` fires each of them, up to the limit of `OPEN_MAX` open firings.
+- `ONCE` fires only the newest.
+- `SKIP` fires only the newest, and only if that one is not missed too.
+
+The *overlap* policy applies while the schedule's previous task is unfinished:
+
+- `ALLOW` fires regardless.
+- `SKIP` skips the fire time.
+- `QUEUE` fires, but the firing stays open until the previous task has finished (see `storable`).
 """
 
 from __future__ import annotations
@@ -26,7 +34,13 @@ LATE_MS = 60_000  # long enough for several elections, or a restart of all nodes
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """The decision on all fire times up to `through_ms`: `times` are fired, and the earlier ones are `skipped`."""
+    """The outcome for every fire time that was due.
+
+    Attributes:
+        through_ms: The newest fire time that this decision covers.
+        times: The fire times to fire.
+        skipped: The range of fire times to skip, if any. They are all older than `times`.
+    """
 
     through_ms: int
     times: Sequence[int]
@@ -60,29 +74,32 @@ def due_ms(state: ScheduleState, times: FireTimes) -> int | None:
 
 
 def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Callable[[int], bool]) -> Decision | None:
-    """Apply the misfire and overlap policies to the due fire times. Return None if none is due."""
+    """Apply the misfire and overlap policies to the due fire times. Return None if none is due.
+
+    `times` computes the schedule's fire times. `is_executed(key)` returns whether the task with that ID has finished.
+    """
     schedule = state.schedule
-    first = next(times.after(state.decided_ms), None)
-    if state.is_paused or first is None or first + jitter_ms(schedule, first) > now_ms:
+    oldest_ms = next(times.after(state.decided_ms), None)
+    if state.is_paused or oldest_ms is None or oldest_ms + jitter_ms(schedule, oldest_ms) > now_ms:
         return None
-    is_missed = now_ms - first - jitter_ms(schedule, first) > LATE_MS
-    is_busy = schedule.overlap == Overlap.SKIP and is_running(state, is_executed)
+    is_oldest_missed = now_ms - oldest_ms - jitter_ms(schedule, oldest_ms) > LATE_MS
+    would_overlap = schedule.overlap == Overlap.SKIP and is_running(state, is_executed)
     capacity = OPEN_MAX - len(state.open)
     # Decide how many of the newest due times may fire, and the reason for skipping the older ones.
-    if is_missed and schedule.misfire != Misfire.ALL:
+    if is_oldest_missed and schedule.misfire != Misfire.ALL:
         count, why = 1, "misfire"
     elif schedule.overlap == Overlap.SKIP:
         count, why = 1, "overlap"  # several firings would run concurrently
     else:
-        count, why = max(1, capacity), "full"
+        count, why = max(1, capacity), "full"  # more firings would exceed `OPEN_MAX`
     due = _newest_due(state, times, now_ms, count)
     through_ms = due[-1]
-    is_too_late = now_ms - through_ms - jitter_ms(schedule, through_ms) > LATE_MS
-    if is_busy or capacity < 1 or (schedule.misfire == Misfire.SKIP and is_too_late):
+    is_newest_missed = now_ms - through_ms - jitter_ms(schedule, through_ms) > LATE_MS
+    if would_overlap or capacity < 1 or (schedule.misfire == Misfire.SKIP and is_newest_missed):
         due = []  # skip them all
-        why = "overlap" if is_busy else why
-    before_ms = due[0] if due else through_ms + 1
-    skipped = Skipped(first, before_ms, why) if first < before_ms else None
+        why = "overlap" if would_overlap else why
+    skip_before_ms = due[0] if due else through_ms + 1
+    skipped = Skipped(oldest_ms, skip_before_ms, why) if oldest_ms < skip_before_ms else None
     return Decision(through_ms=through_ms, times=due, skipped=skipped)
 
 
@@ -100,8 +117,8 @@ def _newest_due(state: ScheduleState, times: FireTimes, now_ms: int, count: int)
 
     With jitter, a later fire time can be due before an earlier one. It then waits for the earlier one.
     """
-    # Fire times up to `certain_ms` are due whatever their jitter.
+    # Fire times up to `certain_ms` are due even with the maximum jitter. Later ones must be checked one by one.
     certain_ms = max(state.decided_ms, now_ms - state.schedule.jitter_ms)
-    certain = times.newest(state.decided_ms, certain_ms, count) if certain_ms > state.decided_ms else []
-    more = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(certain_ms))
-    return [*certain, *more][-count:]
+    older = times.newest(state.decided_ms, certain_ms, count) if certain_ms > state.decided_ms else []
+    newer = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(certain_ms))
+    return [*older, *newer][-count:]

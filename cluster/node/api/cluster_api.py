@@ -1,9 +1,7 @@
 """The node's API methods for node status, cluster membership and upgrades.
 
-Each method delegates to a component of the node. The ledger is the state that Raft replicates to every node. Voters are
-the nodes that vote in Raft. A session is the period in which a node may hold claims, which are ledger entries that give
-it the right to run a task. A lane is a class of tasks with similar cost, such as `cpu-short`. A label is the lane that
-the cluster has learned for a handler.
+Each method delegates to a component of the node. `keys` is the component that gives access to the Raft group and to the
+*ledger*, the state that Raft replicates to every node.
 """
 
 from __future__ import annotations
@@ -38,11 +36,13 @@ class ClusterApi:
     def lanes(self, *, with_reasons: bool) -> LanesView:
         """Report the load on this node's lanes and the cluster's backlog.
 
+        A lane is a class of tasks with similar cost, such as `cpu-short`.
+
         Args:
             with_reasons: Whether to include why each handler is assigned to its lane.
 
         Returns:
-            The lanes, runners, backlog and longest-running tasks.
+            The lanes, runners (worker processes), backlog and longest-running tasks.
         """
         return self._components.views.lanes(with_reasons=with_reasons)
 
@@ -58,11 +58,11 @@ class ClusterApi:
         return self._components.runs.view(after_ms)
 
     def labels(self) -> list[LabelView]:
-        """Return the cluster's lane labels from this node's copy of the ledger."""
+        """Return the labels, which are the lanes learned for the handlers, from this node's copy of the ledger."""
         return self._components.views.labels()
 
     def members(self) -> list[MemberView]:
-        """Return all voters, and the non-voting nodes that are connected to this node."""
+        """Return all voters of the Raft group, and the non-voting nodes that are connected to this node."""
         return self._components.views.members()
 
     def add_member(self, node: str, *, timeout_s: float) -> list[str]:
@@ -80,6 +80,7 @@ class ClusterApi:
             Unavailable: The change was not confirmed in time.
         """
         deadline = time.monotonic() + timeout_s
+        # A restored cluster must take over its Kafka topics first, because a new voter would prevent the takeover.
         self._components.topics_owner.await_takeover(timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         return self._components.changes.change_members(self._components.keys.add_member, node, left_s)
@@ -102,6 +103,8 @@ class ClusterApi:
 
     def session_ended(self, node: str, session: int, *, timeout_s: float) -> None:
         """Close the session of a node that has died, so that its claims can be taken over immediately.
+
+        A claim is a node's right to run a task, and a session is the period in which the node may hold claims.
 
         Call this only after the node's process and all of its workers have exited. Safe to repeat.
 

@@ -1,8 +1,8 @@
 """The node's API methods for handlers, limits, pauses and unique values.
 
 Each method delegates to a component of the node. A handler is a function that runs tasks, and a source is a place from
-which handlers are loaded, such as a set of modules or a plugin. The ledger is the state that Raft replicates to every
-node.
+which handlers are loaded, such as a set of modules or a plugin. A handler is *missing* if it has tasks but no node has
+loaded it. A unique value is an idempotency key. The ledger is the state that Raft replicates to every node.
 """
 
 from __future__ import annotations

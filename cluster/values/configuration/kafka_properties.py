@@ -2,6 +2,7 @@
 
 Properties come from a Java properties file, a table in the node's config file, and the environment. They use
 librdkafka's names, which mostly match Java's. Java-only forms, such as `sasl.jaas.config`, are translated.
+A property `x.file` names a file that holds the value of `x`, such as a password.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
-ENVIRONMENT = "QUORATE_KAFKA_"
+ENVIRONMENT = "QUORATE_KAFKA_"  # the prefix of environment variables that set properties
 SEE_DOCS = "see docs/operate/kafka.md"
 NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z0-9_]+)*")
-# Kubernetes sets such variables in every container if there is a service named "quorate-kafka".
+# Not properties: Kubernetes sets QUORATE_KAFKA_SERVICE_HOST and the like if there is a service named "quorate-kafka".
 KUBERNETES_VARIABLE = re.compile(
     r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)"
 )
@@ -32,8 +33,8 @@ IGNORED = (  # common in generated files, but only of use to Java clients or to 
     "session.timeout.ms",
 )
 # The `name=value` options in `sasl.jaas.config`, and the librdkafka properties that they become.
-LOGIN = re.compile(r"""(\w+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;]+)""")
-LOGIN_NAMES = {
+JAAS_OPTION = re.compile(r"""(\w+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;]+)""")
+JAAS_PROPERTIES = {
     "username": "sasl.username",
     "password": "sasl.password",
     "clientId": "sasl.oauthbearer.client.id",
@@ -90,8 +91,8 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
     if refused:
         raise SettingsError(f"Quorate sets these Kafka properties itself, so remove them: {'; '.join(refused)}")
     found = dict(_with_files_read(merged))
-    named = found.pop("bootstrap.servers", "")
-    addresses = ",".join(part.strip() for part in (addresses or named).split(",") if part.strip())
+    bootstrap_servers = found.pop("bootstrap.servers", "")
+    addresses = ",".join(part.strip() for part in (addresses or bootstrap_servers).split(",") if part.strip())
     if not addresses:
         raise SettingsError(
             "no Kafka broker given: pass --kafka H:P[,H:P], or set `bootstrap.servers` in --kafka-config"
@@ -209,12 +210,12 @@ def _translated(properties: Mapping[str, str]) -> dict[str, str]:
         found["ssl.endpoint.identification.algorithm"] = "none"  # Java disables it with an empty value
     login = found.pop("sasl.jaas.config", None)
     if login is not None:
-        options = {name: _unquoted(value) for name, value in LOGIN.findall(login)}
+        options = {name: _unquoted(value) for name, value in JAAS_OPTION.findall(login)}
         if not options.keys() & {"username", "clientId"}:
             raise SettingsError(f"sasl.jaas.config names no user that Quorate can use: set sasl.username; {SEE_DOCS}")
         if "clientId" in options:
             found.setdefault("sasl.oauthbearer.method", "oidc")
-        found |= {LOGIN_NAMES[name]: value for name, value in options.items() if name in LOGIN_NAMES}
+        found |= {JAAS_PROPERTIES[name]: value for name, value in options.items() if name in JAAS_PROPERTIES}
     return found
 
 

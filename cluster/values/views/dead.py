@@ -9,7 +9,7 @@ from dataclasses import dataclass
 class DeadFilter:
     """A selection of tasks in the dead-letter queue.
 
-    A task must match every field that is set, except that it needs to match only one of `keys` and `places`.
+    A task must match every field that is set. If both `keys` and `places` are set, it may be listed in either.
 
     Attributes:
         keys: Task keys.
@@ -17,7 +17,7 @@ class DeadFilter:
         handler: The handler's name.
         since_ms: Only tasks that failed at or after this time, in milliseconds since the Unix epoch.
         error: A case-insensitive substring of the error message.
-        outcome: `"dead"` or `"abandoned"`.
+        outcome: `"dead"` or `"abandoned"`, as in `DeadView`.
     """
 
     keys: tuple[int, ...] = ()
@@ -53,14 +53,14 @@ class DeadView:
         key: The task's key, or 0 if the node cannot read the record as a task. Select such a record by `place`.
         place: Its position in the dead-letter topic, as `"PARTITION:OFFSET"`.
         handler: Its handler.
-        kind: Its `kind` option.
+        kind: Its `kind` option, which names a subset of the handler's tasks.
         submitted_ms: When it was submitted, in milliseconds since the Unix epoch.
         died_ms: When it failed permanently, in milliseconds since the Unix epoch.
         error: The final error.
         retry_of: The key of the dead task that this task was a retry of, or 0.
         attempts: Its failed attempts.
         arguments: The encoded arguments if they were requested, otherwise `None`.
-        settled: Whether it has been retried or discarded, as text. Empty if neither.
+        settled: A note such as `"discarded by alice"` if it has been retried or discarded, otherwise empty.
         outcome: `"dead"`, or `"abandoned"` for an at-most-once task that may have run and is not run again.
         retried_as: The key of the task that retries it, or 0.
     """

@@ -63,7 +63,7 @@ public final class Context {
         return kind;
     }
 
-    /** Returns the W3C {@code traceparent} of the submit, for OpenTelemetry, or an empty string if there is none. */
+    /** Returns the W3C {@code traceparent} that the task was submitted with, for OpenTelemetry, or an empty string. */
     public String trace() {
         return trace;
     }
