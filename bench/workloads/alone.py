@@ -33,7 +33,8 @@ class StandaloneExecutor:
     def _count_outcomes(self, outcomes: list[Outcome]) -> None:
         failed = [outcome for outcome in outcomes if outcome.status is not Status.DONE]
         with self._changed:
-            self._ended += len(outcomes) if not failed else -(10**12)  # a failure makes the wait time out
+            # A failure makes the count so negative that `_wait_for_more` times out and raises in the measuring thread.
+            self._ended += len(outcomes) if not failed else -(10**12)
             self._changed.notify()
 
     def _offer(self, count: int) -> None:

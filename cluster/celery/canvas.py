@@ -16,7 +16,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 
 Method = TypeVar("Method")
-# The `apply_async` methods that only submit. See `batchable`.
+# The standard `apply_async` methods, which do nothing but submit the task. A group may skip them; see `batchable`.
 _batchable: list[object] = [NamedTask.apply_async]
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import uuid as random_ids
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
+from uuid import uuid4
 
 from quorate.cluster.celery.app import Celery
 from quorate.cluster.celery.canvas import Signature
@@ -48,7 +48,7 @@ class SharedTask:
         # Through `vars`, because `__setattr__` forwards to the task.
         vars(self).update(_function=function, _options=options)
         self.join(_app())
-        share(self)
+        share(self)  # `join` is called again for each application that becomes current later
 
     def join(self, app: Celery) -> None:
         """Create the task in `app`, and forward to that task from now on."""
@@ -78,7 +78,7 @@ class SharedTask:
 
 def shared_task(*function: Callable[..., Any], **options: Any) -> Any:
     """Decorate a function to make it a task of the current application. Takes the same options as `app.task`."""
-    if function:
+    if function:  # used as `@shared_task`, without parentheses
         return SharedTask(function[0], options)
     return partial(SharedTask, options=options)
 
@@ -101,5 +101,5 @@ def uuid() -> str:
     """Reserve a task ID for `apply_async(..., task_id=id)`. It contains a number that the cluster assigns."""
     app = _app()
     if app.conf.task_always_eager:
-        return str(random_ids.uuid4())
+        return str(uuid4())
     return id_of(app.client.reserve(1)[0], new_salt(app.conf), app.conf)

@@ -1,9 +1,11 @@
 """The client's side of the operator calls, such as listing members or changing a limit.
 
 The methods return *steps*: generators that yield requests (`Ask`), receive the responses and return the result. The
-blocking or asyncio client does the I/O. The inherited `call` retries a request on one node after another. `CALLS` has
-each call's message types by name. A *key* is a task's integer ID. `who` is the operator's name, which is recorded with
-a change.
+blocking or asyncio client does the I/O. Most methods go through `ask`, which looks up the call's message types in
+`CALLS` and tries one node after another until one answers.
+
+In the parameters, `key` is a task's integer ID, `verb` names the action to take, and `who` is the operator's name,
+which is recorded with a change.
 """
 
 from __future__ import annotations
@@ -98,7 +100,7 @@ class OperatorConversation(Conversation):
         return self.ask("FreeUnique", timeout_s, value=value, who=who)
 
     def dead(self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float) -> Steps[DeadPage]:
-        """Return one page of the dead-letter queue."""
+        """Return one page of the tasks in the dead-letter queue that match the filter `chosen`."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
         return self.ask("Dead", timeout_s, with_arguments=with_arguments, **fields)
 
@@ -132,7 +134,10 @@ class OperatorConversation(Conversation):
     def resolve_doubts(
         self, keys: Sequence[int], decision: str, who: str, timeout_s: float
     ) -> Steps[list[ResolvedView]]:
-        """Record whether the effects of tasks in doubt happened, with one answer per key. Raises as `ask` does."""
+        """Record an operator's decision on whether tasks took effect, for tasks where that is unknown (*in doubt*).
+
+        Returns one answer per key, and raises the same errors as `ask`.
+        """
         views: list[ResolvedView] = []
         for part in key_parts(keys):
             views += yield from self.ask("ResolveDoubts", timeout_s, keys=part, decision=decision, who=who)

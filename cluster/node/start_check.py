@@ -24,7 +24,10 @@ START_ERRORS = (SettingsError, ExecutorError)
 
 
 def start_problems(settings: NodeSettings, *more_steps: Callable[[NodeSettings], object]) -> list[str]:
-    """Return a message for each problem. `settings` are checked already; `more_steps` belong to higher layers."""
+    """Return a message for each problem. `settings` must already have been validated.
+
+    `more_steps` are the caller's own checks, such as loading the API tokens. Each raises `SettingsError` on failure.
+    """
     problems = [problem for step in (_check_peers, *more_steps) for problem in _failure_of(partial(step, settings))]
     return [*problems, *_handler_problems(settings)]
 
@@ -65,7 +68,7 @@ def _handler_problems(settings: NodeSettings) -> Iterator[str]:
         handlers = NodeHandlers(_isolated_settings(settings, Path(scratch)), executor, failed=lambda error: None)
         try:
             handlers.load_plugins()
-            executor.start(HANDLERS_S)
+            executor.start(HANDLERS_S)  # the same timeout for imports and start hooks as in a real start
             for source in handlers.view().sources:
                 if source.state in BROKEN_STATES:
                     yield f"handler source {source.name} cannot be loaded: {source.why}"

@@ -258,6 +258,7 @@ class Outbox:
         if not rows:
             return []
         without_key = [row for row in rows if not row["task_key"]]
+        # Reserving keys may block. `wait_for` makes the call without blocking the event loop of an async driver.
         has_keys = database.wait_for(partial(self._assign_keys, without_key))
         database.execute(self._table.insert, rows)
         return [row["task_key"] for row in rows] if has_keys else None
@@ -270,7 +271,7 @@ class Outbox:
         if rows and time.monotonic() < self._skip_reserving_until:
             return False
         try:
-            keys = self._client.reserve(len(rows), KEYS_S)  # bounds the delay of the caller's transaction
+            keys = self._client.reserve(len(rows), KEYS_S)  # a short timeout: the caller's transaction is open
         except QuorateError as error:
             self._skip_reserving_until = time.monotonic() + SKIP_RESERVING_S
             _log.warning(

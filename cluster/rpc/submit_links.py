@@ -32,7 +32,7 @@ from quorate.cluster.values.errors import Unavailable
 if TYPE_CHECKING:
     from quorate.executor.remote_workers.access import Access
 
-CONNECT_S = 2.0
+CONNECT_S = 2.0  # timeout for connecting and for the handshake
 TASKS_MAX = 100  # per call; larger calls gain little, and gRPC does part of its work without the GIL
 CONNECT_EVERY_S = 30.0  # retry interval for an unreachable port
 RECEIVE_BYTES = 65_536
@@ -55,7 +55,10 @@ class _NodeLink:
     busy: threading.Lock = field(default_factory=threading.Lock)
 
     def wants_link(self, answer: pb.SubmitResponse) -> bool:
-        """Return whether to connect now. The first submit never connects, because many programs exit after it."""
+        """Record a submit over gRPC, and return whether to connect now.
+
+        The first submit never connects, because many programs exit after it.
+        """
         now = time.monotonic()
         before, self.submitted_s = self.submitted_s, now
         is_frequent = now - before < IDLE_S
@@ -162,7 +165,7 @@ class _Link:
     def handshake(self, proof: bytes, token: bytes) -> None:
         """Check that the node greets with `proof`, and only then send the API token."""
         _check_greeting(self._receive(CONNECT_S), proof)
-        _check_token_accepted(self.exchange(Frame(OK, 0, token), CONNECT_S))
+        _check_token_accepted(self.exchange(Frame(OK, after_ms=0, message=token), CONNECT_S))
 
     def exchange(self, frame: Frame, timeout_s: float) -> Frame:
         self._socket.settimeout(timeout_s)
@@ -257,7 +260,7 @@ class _AsyncLink(asyncio.Protocol):
 
     async def handshake(self, proof: bytes, token: bytes) -> None:
         _check_greeting(await self._next, proof)
-        _check_token_accepted(await self.exchange(Frame(OK, 0, token), CONNECT_S))
+        _check_token_accepted(await self.exchange(Frame(OK, after_ms=0, message=token), CONNECT_S))
 
     async def exchange(self, frame: Frame, timeout_s: float) -> Frame:
         assert self._transport is not None

@@ -3,7 +3,7 @@
 The scheduler decides what to send (`pools/instructions.py`), and these functions make the calls on the `Runner`.
 
 A *runner* is a worker process or remote worker. Its *source* is the code that it loaded at startup, such as a plugin.
-Functions that are passed to `Executor.submit` belong to no such code, so a runner loads each on first use.
+A function that is passed to `Executor.submit` is not part of any source, so a runner loads it on first use.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ def send_batch(runner: Runner, batch: Send, table: HandlerTable, outcomes: Outco
     """
     functions = table.functions
     if functions:
-        names = {task.handler for task in batch.tasks} & functions.keys() - runner.loaded
-        if names:
-            runner.load([functions[name] for name in names])
+        not_loaded = {task.handler for task in batch.tasks} & (functions.keys() - runner.loaded)
+        if not_loaded:
+            runner.load([functions[name] for name in not_loaded])
     try:
         runner.send(batch.first, batch.tasks)
     except UNSENDABLE:

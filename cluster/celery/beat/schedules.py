@@ -197,7 +197,7 @@ def when(spec: object, zone: str) -> ScheduleOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """One entry of `beat_schedule`. `options` are the `apply_async` options of its tasks."""
+    """One entry of `beat_schedule`. `when` is its `schedule`, and `options` are its tasks' `apply_async` options."""
 
     name: str
     task: str

@@ -34,7 +34,7 @@ from quorate.cluster.chaos.injection.faults import (
 from quorate.cluster.chaos.injection.network import Direction
 from quorate.cluster.chaos.injection.plan import Target
 
-SLOW_FLUSH_S = 0.3  # the election timeout is at least 0.4 s
+SLOW_FLUSH_S = 0.3  # just below the shortest election timeout, which is 0.4 s
 
 KINDS: tuple[Fault, ...] = (
     Kill(name="kill a node", target=Target.NODE),

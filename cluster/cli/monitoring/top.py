@@ -53,9 +53,9 @@ def top(
     if json_output:
         for _ in refreshes:
             time.sleep(every_s)
-            now = _snapshot(client, failures)
-            print_json(asdict(activity(before, now)))
-            before = now
+            after = _snapshot(client, failures)
+            print_json(asdict(activity(before, after)))
+            before = after
         return
     console = PlainConsole()
     with _keyboard() as wait_for_key, Live(console=console, screen=console.is_terminal, auto_refresh=False) as live:
@@ -63,9 +63,9 @@ def top(
         for _ in refreshes:
             if wait_for_key(every_s) == "q":
                 return
-            now = _snapshot(client, failures)
-            live.update(_render(activity(before, now), console.height), refresh=True)
-            before = now
+            after = _snapshot(client, failures)
+            live.update(_render(activity(before, after), console.height), refresh=True)
+            before = after
 
 
 def _snapshot(client: Client, failures: bool) -> ClusterSample:
@@ -84,10 +84,11 @@ def _snapshot(client: Client, failures: bool) -> ClusterSample:
 
 
 def _render(now: Activity, height: int) -> Group:
-    """Lay out a screen of `height` lines. `now.needs` are the lines of the health summary; runs fill the rest."""
+    """Lay out a screen of `height` lines. Recent runs fill the lines that the other sections leave free."""
     head = Text(f"{now.ended_per_s:.0f} finished/s, {now.failed_per_s:.0f} failed/s    {time.strftime('%H:%M:%S')}")
-    max_rows = max(3, height - FIXED_LINES - len(now.nodes) - len(now.backlog) - len(now.needs))
-    return Group(head, *now.needs, _nodes(now), _backlog(now), _runs(now, max_rows))
+    health_lines = now.needs
+    max_rows = max(3, height - FIXED_LINES - len(now.nodes) - len(now.backlog) - len(health_lines))
+    return Group(head, *health_lines, _nodes(now), _backlog(now), _runs(now, max_rows))
 
 
 def _nodes(now: Activity) -> Table:

@@ -2,6 +2,7 @@
 
 The *outbox* is a table in the application's database, in which tasks are committed together with the application's
 data. The *relay* submits its rows to the cluster. A task that the cluster refuses stays in the table with its error.
+The commands select rows by their outbox ID, which differs from the task's *key*, its ID in the cluster.
 """
 
 from __future__ import annotations

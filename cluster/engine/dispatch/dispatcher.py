@@ -1,8 +1,8 @@
 """Chooses the queue from which the next tasks are taken whenever the executor has free capacity.
 
-A *queue* is the tasks with the same handler, *kind* (a subset of a handler's tasks), priority and tenant. The
-*executor* runs this node's workers, and a *slot* is its capacity to run one task. *Worker time* is charged when tasks
-are taken, at their mean run time.
+The *executor* runs this node's tasks, one in each of its worker *slots*. A *queue* holds the tasks that have the same
+handler, priority, tenant and *kind* (a subset of a handler's tasks). Fairness is measured in *worker time*: when tasks
+are taken from a queue, its handler and its tenant are charged the tasks' expected run time.
 
 Among the queues that compete for the same worker slots, the order is:
 
@@ -10,8 +10,8 @@ Among the queues that compete for the same worker slots, the order is:
 2. The handler that has used the least worker time.
 3. Within that handler, the tenant that has used the least worker time.
 
-A queue that is paused, at a limit or without a handler is skipped and takes nothing from the others. The dispatcher
-does not know where a queue's tasks are. They may be in this node's partitions or on offer from another node.
+A queue is skipped if it is paused, is at a limit, or has a handler that this node cannot run. The dispatcher only
+chooses queues; its caller takes the tasks, either from this node's partitions or from another node.
 """
 
 from __future__ import annotations
@@ -25,17 +25,20 @@ from quorate.cluster.engine.dispatch.instructions import Slots
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import QUEUES
 
-LEVELS = {priority: level for level, priority in enumerate(QUEUES)}  # `QUEUES` lists the priorities; 0 is the highest
-LOWER_SHARE = 1 / 8
+# Despite its name, `QUEUES` lists the priorities. A priority's *level* is its position there, and 0 is the highest.
+LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
+LOWER_SHARE = 1 / 8  # the worker time that a waiting lower priority earns per second that a higher one uses
 QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors are considered again
+
+_Rank = tuple[float, float, int]  # the handler's worker time, the tenant's worker time and a tie breaker
 
 
 @dataclass(slots=True)
 class _WorkerTime:
     """The worker time that each handler or tenant has used, by name, for start-time fair queueing.
 
-    `clock_s` is a virtual clock: the start of the most recent charge. A name that was idle resumes from there, so it
-    cannot save up time.
+    `clock_s` is a virtual clock: the start of the most recent charge. A handler or tenant that was idle resumes from
+    there, so it cannot save up time.
     """
 
     used_s: dict[str, float] = field(default_factory=dict)
@@ -57,7 +60,7 @@ class _Candidate:
     A heap entry is (the tenant's worker time when the entry was written, a tie breaker, the queue).
     """
 
-    example: QueueId  # any one of the queues
+    example: QueueId  # any one of the queues, from which to read the handler, kind and priority that they share
     level: int
     tenants: _WorkerTime
     heap: list[tuple[float, int, QueueId]] = field(default_factory=list)
@@ -74,9 +77,10 @@ class _Candidate:
 
 @dataclass(slots=True)
 class _SlotGroup:
-    """The accounts of the candidates that share worker slots, by priority level.
+    """The worker time of the candidates that compete for the same slots. Both lists are indexed by priority level.
 
-    `handlers` has the worker time that each handler has used, and `owed_s` the time that a lower priority has earned.
+    `handlers` has the time that each handler has used. `owed_s` has the time that a priority has earned, and not yet
+    spent, by waiting while higher priorities ran.
     """
 
     handlers: list[_WorkerTime] = field(default_factory=lambda: [_WorkerTime() for _ in QUEUES])
@@ -101,16 +105,16 @@ class Dispatcher:
         if queue in self._queued:
             return
         self._queued.add(queue)
-        # `call` is set if the tasks' arguments do not fit some node's version of the handler.
-        name = queue.handler, queue.kind, queue.priority, queue.call
-        candidate = self._candidates.get(name)
+        # A queue has a `call` (the shape of its arguments) if some nodes may be unable to run it, so it is kept apart.
+        candidate_id = queue.handler, queue.kind, queue.priority, queue.call
+        candidate = self._candidates.get(candidate_id)
         if candidate is None:
             tenants = self._tenants.setdefault((queue.handler, queue.priority), _WorkerTime())
-            candidate = self._candidates[name] = _Candidate(queue, LEVELS[queue.priority], tenants)
+            candidate = self._candidates[candidate_id] = _Candidate(queue, LEVELS[queue.priority], tenants)
         heappush(candidate.heap, (candidate.tenants.start_s(queue.tenant), next(self._tie_breakers), queue))
 
     def correct(self, queue: QueueId, extra_s: float) -> None:
-        """Charge a tenant for the time by which a task ran longer than its handler's mean, or refund the difference."""
+        """Correct a tenant's charge after a task has run. `extra_s` is the actual run time minus the expected one."""
         tenants = self._tenants.get((queue.handler, queue.priority))
         if tenants is not None and queue.tenant in tenants.used_s:
             tenants.used_s[queue.tenant] += extra_s
@@ -121,34 +125,37 @@ class Dispatcher:
         `slots.room` is the number of tasks that the executor accepts now. `slots.group` is equal for tasks that
         compete for the same slots.
         """
-        groups: dict[tuple[bool, Hashable], list[_Candidate]] = {}
+        competitors: dict[tuple[bool, Hashable], list[_Candidate]] = {}  # by slot group
         for candidate in self._candidates.values():
             handler, kind = candidate.example.handler, candidate.example.kind
             if candidate.heap and slots.room(handler, kind) > 0 and may_run(candidate.example):
-                groups.setdefault((slots.is_long(handler, kind), slots.group(handler, kind)), []).append(candidate)
-        # A group's name starts with whether its tasks are long. Short tasks get the free slots first.
-        for name in sorted(groups, key=lambda name: name[0]):
-            group = self._groups.get(name) or self._groups.setdefault(name, _SlotGroup())
-            candidates = groups[name]
+                group_id = slots.is_long(handler, kind), slots.group(handler, kind)
+                competitors.setdefault(group_id, []).append(candidate)
+        # Sort by `is_long`, so that short tasks get the free slots first.
+        for group_id in sorted(competitors, key=lambda group_id: group_id[0]):
+            group = self._groups.get(group_id) or self._groups.setdefault(group_id, _SlotGroup())
+            candidates = competitors[group_id]
             while candidates:
                 candidate = self._choose(group, candidates, slots)
                 if not self._serve(group, candidate, candidates, slots, take):
                     candidates.remove(candidate)
 
     def prune(self, has_tasks: Callable[[QueueId], bool]) -> None:
-        """Forget queues that were emptied elsewhere, and the accounts of handlers and tenants without tasks."""
+        """Forget queues that were emptied elsewhere, and the worker time of handlers and tenants without tasks."""
         self._queued = set(filter(has_tasks, self._queued))
         for candidate in self._candidates.values():
             candidate.heap = [(used_s, tie, queue) for used_s, tie, queue in candidate.heap if queue in self._queued]
             heapify(candidate.heap)
-        self._candidates = {name: candidate for name, candidate in self._candidates.items() if candidate.heap}
+        self._candidates = {key: candidate for key, candidate in self._candidates.items() if candidate.heap}
         active = {(queue.handler, queue.priority, queue.tenant) for queue in self._queued}
         self._tenants = {
             (candidate.example.handler, candidate.example.priority): candidate.tenants
             for candidate in self._candidates.values()
         }
-        for name, usage in self._tenants.items():
-            usage.used_s = {tenant: used_s for tenant, used_s in usage.used_s.items() if (*name, tenant) in active}
+        for (handler, priority), usage in self._tenants.items():
+            usage.used_s = {
+                tenant: used_s for tenant, used_s in usage.used_s.items() if (handler, priority, tenant) in active
+            }
         if not self._candidates:
             self._groups.clear()
 
@@ -156,8 +163,8 @@ class Dispatcher:
         """Return the best candidate of the highest priority, unless a lower priority has earned the time for a task."""
         if len(candidates) == 1:
             return candidates[0]
-        # By priority level: the lowest rank, and the candidate that has it
-        best: dict[int, tuple[tuple[float, float, int], _Candidate]] = {}
+        # For each priority level, find the candidate with the lowest rank, and store it as (rank, candidate).
+        best: dict[int, tuple[_Rank, _Candidate]] = {}
         for candidate in candidates:
             candidate.first()  # brings the top of the heap up to date
             tenant_s, tie_breaker, _ = candidate.heap[0]

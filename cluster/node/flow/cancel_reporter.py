@@ -1,13 +1,13 @@
 """Withdraws cancelled tasks from the executor, and reports to the ledger when that is done.
 
-The flow thread owns the reporter. It takes a snapshot of the cancelled keys at the start of each turn, and calls `turn`
-after all of that turn's tasks have reached the executor. No task can therefore start after its cancellation was
-reported.
+A cancellation starts as a numbered change to a table in the *ledger*, the state that Raft replicates. The change lists
+the *keys* (task IDs) to cancel as *unwanted*. Every node stops those tasks and then sends a *report*, which
+acknowledges the change and names the tasks that had already started. A node reports under its *session*, the number
+that identifies it in the ledger. Once all sessions have reported, the tasks can no longer start anywhere.
 
-The flow thread is the one thread that owns a node's queues and its tasks in flight. A *turn* is one pass through its
-loop, and the executor runs the tasks in worker processes. `KeyService` is this node's access to the ledger, the state
-that Raft replicates. Its table of cancellations numbers each change, and every node acknowledges these numbers under
-its current session, so that the caller knows when the task can no longer start anywhere.
+The reporter runs on the *flow thread*, which owns the node's queues and passes their tasks to the *executor* to be run.
+Each pass through that thread's loop is a *turn*. The thread calls `refresh` at the start of a turn, and `turn` after it
+has passed all of that turn's tasks to the executor. No task can therefore start after its cancellation was reported.
 """
 
 from __future__ import annotations
@@ -40,7 +40,16 @@ class _PendingReport(NamedTuple):
 
 
 class CancelReporter:
-    """Applies cancellations to the tasks in flight, which `fast_path` and `life` hold. `wake` wakes the flow thread."""
+    """Applies cancellations to the tasks in flight on this node.
+
+    Args:
+        table: The ledger's table of pending cancellations.
+        keys: This node's access to the ledger.
+        executor: Runs this node's tasks.
+        fast_path: Tracks the first runs of at-least-once tasks.
+        life: Tracks all other tasks in flight.
+        wake: Wakes the flow thread.
+    """
 
     def __init__(
         self,
@@ -72,11 +81,11 @@ class CancelReporter:
 
     @property
     def is_open(self) -> bool:
-        """Whether a cancellation is waiting for the outcome of a task."""
+        """Whether any cancelled task is still in flight on this node."""
         return self._cancelled.is_open
 
     def ended(self, outcomes: Sequence[Outcome]) -> None:
-        """Note the runs that have ended. A task that the executor returned without running it does not count."""
+        """Record that the cancelled tasks among `outcomes` had started, unless the executor returned them unstarted."""
         if self.is_open:
             for outcome in outcomes:
                 if outcome.status is not Status.RETURNED:
@@ -89,24 +98,24 @@ class CancelReporter:
         """Split `runs` into the tasks that may start and the cancelled ones."""
         if not (self._state.unwanted or self._cancelled.is_open):
             return runs, []
-        unwanted = [task for task in runs if self.is_cancelled(task.key)]
-        return [task for task in runs if not self.is_cancelled(task.key)], unwanted
+        cancelled = [task for task in runs if self.is_cancelled(task.key)]
+        return [task for task in runs if not self.is_cancelled(task.key)], cancelled
 
     def turn(self, now: float) -> None:
         """Withdraw or interrupt the cancelled tasks, and send a report if there is anything new."""
         if not self._state.number:  # nothing was ever cancelled
             return
-        orders = self._cancelled.update(self._state, self._in_flight, now)
+        to_stop = self._cancelled.update(self._state, self._in_flight, now)
         with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
-            if orders.interrupt:
-                self._executor.return_or_interrupt(orders.interrupt, kill_after_s=None)
-            if orders.kill:
-                self._executor.return_or_interrupt(orders.kill, kill_after_s=KILL_AFTER_S)
+            if to_stop.interrupt:
+                self._executor.return_or_interrupt(to_stop.interrupt, kill_after_s=None)
+            if to_stop.kill:
+                self._executor.return_or_interrupt(to_stop.kill, kill_after_s=KILL_AFTER_S)
         self._finish_report(now)
         self._send_report(now)
 
     def _in_flight(self, keys: Iterable[int]) -> Mapping[int, bool]:
-        """Map each of `keys` that is in flight here to whether it is running or queued in the executor."""
+        """Return those of `keys` that are in flight here, each with True if the executor has it (running or queued)."""
         found: dict[int, bool] = {}
         for key in keys:
             state = self._life.state(key)
@@ -114,7 +123,7 @@ class CancelReporter:
                 found[key] = state is State.RUNNING
             elif self._fast_path.is_running(key):
                 found[key] = True
-            elif self._fast_path.is_becoming_final(key):
+            elif self._fast_path.is_becoming_final(key):  # its outcome is being recorded
                 found[key] = False
         return found
 
@@ -122,8 +131,9 @@ class CancelReporter:
         """Process the ledger's answer to the pending report, if it has arrived."""
         if self._pending is None or not self._pending.future.done():
             return
-        (session, report, call), self._pending = self._pending, None
-        if (error := call.exception()) is None:
+        session, report, future = self._pending
+        self._pending = None
+        if (error := future.exception()) is None:
             self._reported = max(self._reported, (session, report.number))
             self._cancelled.reported(report)
         else:
@@ -137,10 +147,10 @@ class CancelReporter:
             return
         reported_session, _ = self._reported
         if session != reported_session:
-            self._cancelled.renewed()
+            self._cancelled.renewed()  # a new session must report the started tasks again
         report = self._cancelled.report()
         if report.started or (session, report.number) > self._reported:
             command = acknowledge(session, report.number, report.started)
-            call = self._keys.command_future(command, timeout_s=REPORT_TIMEOUT_S)
-            self._pending = _PendingReport(session, report, call)
-            call.add_done_callback(lambda _: self._wake())
+            future = self._keys.command_future(command, timeout_s=REPORT_TIMEOUT_S)
+            self._pending = _PendingReport(session, report, future)
+            future.add_done_callback(lambda _: self._wake())

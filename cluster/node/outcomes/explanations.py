@@ -38,7 +38,7 @@ from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Lane
 
-LONGEST_RUNNING_MAX = 100  # running tasks that are searched for the longest one of a lane
+LONGEST_RUNNING_MAX = 100  # a lane's longest-running task is looked for among this many of the node's longest
 RUNS_MAX = 50  # runs listed per task, because a task may be retried for months
 CLOCK_SKEW_MS = 60_000  # tolerated between nodes
 UTC_OFFSET_MAX_S = 86_399
@@ -46,7 +46,23 @@ NOT_RUNNING = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING, TaskSta
 
 
 class Explanations:
-    """Implements `quorate explain`. Thread-safe. `name` is this node's name; `lane_for` returns a handler's lane."""
+    """Implements `quorate explain`. Thread-safe.
+
+    Args:
+        name: This node's name.
+        keys: This node's access to the replicated state. A *key* is a task's integer ID.
+        executor: Runs this node's tasks.
+        flow: Has the envelopes of the tasks in flight on this node.
+        tasks: Looks up the status of tasks.
+        delays: Searches the delay tiers.
+        stored: Searches the task log.
+        history: Searches the finished runs.
+        submits: Has the latest count of the cluster's backlog.
+        others: Has the status that each node has recently broadcast.
+        orders: Lists the tasks of each order key (see `_with_order`).
+        limits: Returns the operators' current pauses, purges and limits.
+        lane_for: Returns the lane of a handler and kind.
+    """
 
     def __init__(
         self,
@@ -86,8 +102,13 @@ class Explanations:
         if runs and not facts.handler:
             facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
         facts = self._with_limits(replace(facts, runs=runs))
+        # The status says "running" even while the task is still queued in the executor.
         waits_here = facts.in_executor is not None and facts.in_executor.running_s is None
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
+        # The node that runs the task knows more about it, so the client is given that node's address to ask.
+        running_node_api = next(
+            (node.api for node in self._others.news() if runs_elsewhere and node.name == status.node), ""
+        )
         view = ExplainView(
             key=key,
             state=TaskState.WAITING.value if waits_here else status.state.value,
@@ -95,8 +116,7 @@ class Explanations:
             submitted_ms=facts.submitted_ms,
             whys=explain(facts, utc_offset_s),
             runs=runs,
-            # The API address of the node that runs the task, which knows more about it.
-            ask=next((news.api for news in self._others.news() if runs_elsewhere and news.name == status.node), ""),
+            ask=running_node_api,
         )
         return with_last_failure(view, status, facts.envelope)
 
@@ -117,19 +137,21 @@ class Explanations:
             return self._with_queue(facts, in_flight, has_tenant=False)
         if status.state not in NOT_RUNNING:
             return facts
-        due_ms, delayed = self._delayed(status.key, deadline)  # first, because a task moves from a tier to the log
+        # Search the delay tiers before the log, so that a task that moves from a tier to the log is not missed in both.
+        due_ms, delayed = self._delayed(status.key, deadline)
         if delayed is not None:
             facts = replace(facts, handler=delayed.handler, submitted_ms=delayed.submitted_ms, envelope=delayed)
         if status.due_ms > facts.now_ms:
             return facts
-        # `after` is the number of failed attempts in a record, and tells a retry's record from earlier ones.
-        after = status.attempt if status.state is TaskState.RETRYING else 0
+        # Each retry has its own record, whose `Envelope.after` is the number of attempts that failed before it.
+        failed_attempts = status.attempt if status.state is TaskState.RETRYING else 0
         try:
-            found, is_complete = self._stored.find({status.key: after}, max(0.1, deadline - time.monotonic()))
+            found, is_complete = self._stored.find({status.key: failed_attempts}, max(0.1, deadline - time.monotonic()))
         except Unavailable:
             return replace(facts, is_search_complete=False)
-        # The task's current record is not in the log. If it is due, it is overdue in its tier.
         if status.key not in found or (delayed is not None and found[status.key].envelope.after < delayed.after):
+            # The log has no record of the task, or only one of an earlier attempt. If a delay tier has a record that
+            # is already due, that record should have been moved to the log, so it is overdue.
             return replace(
                 facts,
                 is_search_complete=is_complete,
@@ -160,6 +182,7 @@ class Explanations:
             lane=lane,
             backlog=self._submits.backlog(lane),
             tenant_limit=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
+            # The task is not in the executor, so this describes only the state of its handler.
             handler_here=self._executor.place(facts.status.key, handler, envelope.kind) if is_here else None,
             dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
@@ -169,7 +192,7 @@ class Explanations:
 
         Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
         """
-        # The table lists a key as negative until its submit is confirmed.
+        # The table negates a task's key until its record is confirmed to be in Kafka. Such tasks count here too.
         unfinished = [abs(key) for key in self._orders.listed(order).unfinished(self._keys.executed)]
         if facts.status.key not in unfinished[1:]:
             return facts
@@ -183,19 +206,21 @@ class Explanations:
         subjects = (f"handler:{handler}", f"lane:{lane}")
         if (local := facts.in_executor or facts.handler_here) is not None and local.lane is not None:
             lane = local.lane  # more current than `lane_for`, which learns only from finished runs
+        # A task is *in doubt* if it is unknown whether an attempt took effect, and an operator must decide.
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
+        cluster_limits = totals_of(limits)  # by "total:HANDLER" for concurrency, and by "rate:HANDLER" for rate limits
         return replace(
             facts,
             paused=_changes_for(limits.paused.values(), subjects),
             purged=_changes_for(limits.purged.values(), subjects),
             is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
             longest_running=next(
-                (one for one in self._executor.longest(LONGEST_RUNNING_MAX) if one.lane is lane), None
+                (task for task in self._executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
             ),
             lane_here=self._executor.statistics().lanes.get(lane),
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
-            cluster_limit=totals_of(limits).get(TOTAL + handler, 0),
-            rate_limit=totals_of(limits).get(RATE + handler, 0),
+            cluster_limit=cluster_limits.get(TOTAL + handler, 0),
+            rate_limit=cluster_limits.get(RATE + handler, 0),
         )
 
     def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:

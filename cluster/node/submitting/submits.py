@@ -7,11 +7,12 @@
 2. Give each task a key, unless the client has reserved one. Keys come from the *ledger*, the state that Raft replicates
    (`KeyService`). Its *high-water mark* is the lowest key that was never issued.
 3. Encode the record: a *header* that names the task's queue, followed by an *envelope* with the task itself.
-4. Write the record to the task topic or, if the task is delayed, to one of the topics for delayed tasks (*delay
-   tiers*).
+4. Write the record to the task topic (the *task log*) or, if the task is delayed, to one of the topics for delayed
+   tasks (*delay tiers*).
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
-and `order_key`, which makes the tasks that share it run one at a time.
+and `order_key`, which makes the tasks that share it run one at a time. The ledger *binds* a `unique` value to the key
+of the first task that has it, so `was_bound` in a result means that the submit was a duplicate.
 
 A *lane* is a class of tasks with similar cost, such as `cpu-short`. Versions 0.1 and 0.2 have separate topics for each
 lane, so during an upgrade from them, records are written to those topics and have no header.
@@ -68,7 +69,7 @@ from quorate.executor import Guarantee, Handler
 from quorate.executor.encoding.payload import CallShape, call_shape
 
 RESERVE_KEYS_MAX = 65_536
-BARRIER_S = 2.0
+BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
 _handler_and_module = attrgetter("handler", "module")
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
@@ -77,7 +78,8 @@ PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without
 class _Route(NamedTuple):
     """Where and how the tasks with one combination of handler, kind and options are stored.
 
-    `header` is for tasks without a tenant, expiry or order key, and is empty until an upgrade has finished.
+    `header` is the record header for tasks without a tenant, expiry or order key; `_record` builds the others. It is
+    empty during an upgrade from version 0.1 or 0.2. `options` are the envelope options for the tasks' guarantee.
     """
 
     topic: str
@@ -90,16 +92,19 @@ class Submits:
     """Validates and stores tasks. Thread-safe.
 
     Args:
+        prefix: The prefix of the cluster's topic names.
+        keys: This node's access to the ledger.
         producer: The producer for large calls, which batches records.
         prompt_producer: The producer for small calls, which sends without lingering.
         durable_producer: A producer that waits for all replicas.
+        handlers: This node's handlers, by name.
         guarantee: The cluster's default guarantee.
         lane_for: Returns the current lane of a handler and kind.
         directory: Returns the handlers of the other nodes.
         rules: Returns the operators' current rules, such as renames.
         writes_task_log: Returns whether the cluster has switched to the task topic.
         may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
-        absent: Returns the handlers that this node's remote workers had before its restart.
+        absent: Returns the handlers that this node's remote workers had before its restart. Their tasks are accepted.
     """
 
     def __init__(
@@ -127,6 +132,7 @@ class Submits:
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._lock = threading.Lock()
         self._admission, self._writes_task_log = Admission(), writes_task_log
+        # Submits with a `unique` value that was new, that was a duplicate, and whose record had to be stored again.
         self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
         self._stored_counts: Counter[str] = Counter()
 
@@ -158,7 +164,8 @@ class Submits:
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
         new_keys = iter(self._draw(keys_needed, max(0.0, deadline - time.monotonic())))
         now = time.time() * 1000
-        # Plain tasks go to `records`, with their positions in `indexes`. The others go to `ledger_tasks`, by position.
+        # Most tasks are written directly: `records` has their topic, key and value, and `indexes` their positions in
+        # `tasks`. Those with `unique` or `order_key` are collected in `ledger_tasks` instead, by position.
         records: list[tuple[str, bytes, bytes]] = []
         indexes: list[int] = []
         ledger_tasks: dict[int, ToStore] = {}
@@ -186,6 +193,7 @@ class Submits:
             records.append((topic, encode_key(key), value))
             indexes.append(index)
             answers[index] = Submitted(key=key)
+        # Write the records, and replace the answer of each task that Kafka did not acknowledge.
         left_s = max(0.1, deadline - time.monotonic())
         producer = self._prompt_producer if len(records) <= PROMPT_RECORDS_MAX else self._producer
         for index, reason in zip(indexes, producer.produce_many(records, timeout_s=left_s), strict=True):
@@ -200,7 +208,7 @@ class Submits:
         return self._with_warnings(tasks, answered)
 
     def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
-        """Add a warning to each task whose handler the nodes have from a different module than the caller."""
+        """Add a warning to each task whose function is from a different module than the nodes' handler."""
         warnings = {
             (handler, module): warning
             for handler, module in set(map(_handler_and_module, tasks))
@@ -209,8 +217,8 @@ class Submits:
         if not warnings:
             return answers
         return [
-            replace(one, warning=warnings.get(_handler_and_module(task), ""))
-            for task, one in zip(tasks, answers, strict=True)
+            replace(answer, warning=warnings.get(_handler_and_module(task), ""))
+            for task, answer in zip(tasks, answers, strict=True)
         ]
 
     def _modules(self, handler: str) -> set[str]:
@@ -225,6 +233,7 @@ class Submits:
                     self._stored_counts[task.handler] += 1
 
     def reserve(self, count: int, *, timeout_s: float) -> range:
+        """Reserve consecutive keys for a client to use in later submits. Raises `Unavailable`."""
         if not 1 <= count <= RESERVE_KEYS_MAX:
             raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {RESERVE_KEYS_MAX}")
         try:
@@ -238,14 +247,14 @@ class Submits:
         if refused := self._refuse_names(queue.handler, priority) or self._admit(queue, 1):
             return refused
         topic, header = self._destination(queue)
-        if header:
+        if header:  # the header names the tenant, so the envelope need not
             envelope = replace(
-                envelope, options={name: one for name, one in envelope.options.items() if name != TENANT}
+                envelope, options={name: value for name, value in envelope.options.items() if name != TENANT}
             )
         return topic, header + encode_envelope(envelope)
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
-        """Raise `Refused` if such a task is invalid regardless of the current load."""
+        """Validate a task that a schedule will submit later, ignoring the current load. Raises `Refused`."""
         handler = self.new_name(handler)
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, ())
         if refused is not None:
@@ -253,7 +262,7 @@ class Submits:
         guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
 
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
-        """Return the topic and record of a task that the caller stores itself, or the refusal."""
+        """Validate and encode a task without storing it. Return its topic and record, or the refusal."""
         [task] = self._renamed([task])
         [route] = self._routes([task])
         refusal = self._refusal(task, route, self._is_replica_behind([task], BARRIER_S))
@@ -267,48 +276,55 @@ class Submits:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
     def draw(self, count: int, timeout_s: float) -> list[int]:
-        """Return `count` new keys. Raises `Unavailable`."""
+        """Return `count` new keys from the blocks that this node reserves for itself. Raises `Unavailable`."""
         return self._draw(count, timeout_s)
 
     def _record(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
-        """Return the topic, record and due time (`now` unless delayed) in Unix milliseconds. Raises `RecordError`."""
+        """Encode a task, and return its topic, its record and its due time. Raises `RecordError`.
+
+        Times are in Unix milliseconds. A task that is not delayed is due at `now`.
+        """
         due_ms, expires_ms = times_of(task, now)
         header = route.header
         # The tenant is normally in the header. A delayed record has no header, so its tenant goes in the envelope.
         # During an upgrade no record has a header, and the tenant is stored only if the handler has a per-tenant limit.
-        with_tenant = due_ms is not None if header else task.handler in self._rules().tenants
-        value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=with_tenant)
+        is_upgrading = not header
+        tenant_in_envelope = (task.handler in self._rules().tenants) if is_upgrading else (due_ms is not None)
+        value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=tenant_in_envelope)
         if due_ms is None:
             if header and (task.tenant or expires_ms or task.order_key):
-                # The route's handler, kind, priority and lane, followed by `tenant`, `expires`, `call` and `ordered`.
-                variant = tenant_digest(task.tenant), bool(expires_ms), None, bool(task.order_key)
-                header = header_of(QueueId(*route.queue[:4], *variant))
+                handler, kind, priority, lane = route.queue[:4]
+                tenant, expires, ordered = tenant_digest(task.tenant), bool(expires_ms), bool(task.order_key)
+                header = header_of(QueueId(handler, kind, priority, lane, tenant, expires, ordered=ordered))
             return route.topic, header + value, int(now)
-        queue = DUE if task.when_due == WhenDue.RUN else task.priority
+        # `DUE` is the highest priority, for tasks that are to run as soon as they are due.
+        priority_when_due = DUE if task.when_due == WhenDue.RUN else task.priority
         topic = delay_topic(self._prefix, tier_s(due_ms - int(now)))
-        return topic, encode_delayed(Delayed(due_ms, queue, value)), due_ms
+        return topic, encode_delayed(Delayed(due_ms, priority_when_due, value)), due_ms
 
     def _store_via_ledger(
         self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
     ) -> None:
         """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
         stored = store_bound(self._keys, self._durable_producer, list(records.values()), timeout_s=timeout_s)
-        for (index, request), one in zip(records.items(), stored, strict=True):
-            if one.is_full:
+        for (index, request), result in zip(records.items(), stored, strict=True):
+            if result.is_full:
                 answers[index] = Submitted(
-                    key=request.key, error=one.error, code="resource-exhausted", retry_after_s=FULL_ORDER_RETRY_S
+                    key=request.key, error=result.error, code="resource-exhausted", retry_after_s=FULL_ORDER_RETRY_S
                 )
-            elif one.error is not None:  # report the caller's own key, with which it may retry on any node
-                answers[index] = Submitted(key=request.key, error=one.error, code="unavailable")
+            elif result.error is not None:  # report the caller's own key, with which it may retry on any node
+                answers[index] = Submitted(key=request.key, error=result.error, code="unavailable")
             else:
-                answers[index] = Submitted(key=one.key, was_bound=one.was_bound)
+                answers[index] = Submitted(key=result.key, was_bound=result.was_bound)
         unique_results = [
-            one for request, one in zip(records.values(), stored, strict=True) if request.value and one.error is None
+            result
+            for request, result in zip(records.values(), stored, strict=True)
+            if request.value and result.error is None
         ]
         with self._lock:
-            self.counters["unique_bound"] += sum(not one.was_bound for one in unique_results)
-            self.counters["unique_met"] += sum(one.was_bound for one in unique_results)
-            self.counters["unique_stored_again"] += sum(one.was_stored_again for one in unique_results)
+            self.counters["unique_bound"] += sum(not result.was_bound for result in unique_results)
+            self.counters["unique_met"] += sum(result.was_bound for result in unique_results)
+            self.counters["unique_stored_again"] += sum(result.was_stored_again for result in unique_results)
 
     def _routes(self, tasks: Sequence[NewTask]) -> list[_Route | Submitted]:
         """Return each task's route or refusal, computed once per combination of handler, kind and options."""
@@ -341,7 +357,8 @@ class Submits:
     ) -> _Route | Submitted:
         """Validate and admit `count` tasks of one combination.
 
-        `call` is the shape of their arguments, and `unsure` lists keyword arguments that may be misspelled options.
+        `call` is the shape of their arguments, and `unsure` lists keyword arguments that look like misspelled options,
+        which are refused unless the handler has parameters with those names.
         """
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:

@@ -32,7 +32,7 @@ class KafkaAccess:
         return cls(addresses, tuple(sorted(properties.items())))
 
     def client(self, own: Mapping[str, Any]) -> dict[str, Any]:
-        """Return one client's configuration. The operator's properties override the caller's `own`.
+        """Return one client's configuration. `own` has the caller's settings, which `properties` override.
 
         `kafka_properties.py` has already refused any property that could break a delivery guarantee.
         """

@@ -20,13 +20,15 @@ class QueueId(NamedTuple):
 
     Attributes:
         handler: The handler's name.
-        kind: The category of the handler's work.
-        priority: One of `topics.QUEUES`.
-        lane: The handler's lane when the record was written. A purge of that lane applies to the task.
+        kind: A subset of the handler's tasks, named by the submitter, or "".
+        priority: "high", "normal" or "low", or "due" for a delayed task that runs as soon as it is due.
+        lane: The handler's lane when the record was written. If an operator purges that lane, the task is dropped.
         tenant: The digest of the tenant ID, or "".
-        expires: Whether the tasks have an expiry time, so that a blocked queue must be searched for expired ones.
-        call: The shape of the arguments, if they did not fit some node's version of the handler.
-        ordered: Whether the tasks have an order key, so that each must wait for its turn.
+        expires: Whether the tasks have an expiry time. If so, the queue is searched for expired tasks while it cannot
+            be dispatched.
+        call: Normally None. If some node's version of the handler does not accept the tasks' arguments, this is their
+            shape: the number of positional arguments and the names of the keyword arguments.
+        ordered: Whether the tasks have an *order key*. Tasks with the same order key run one at a time.
     """
 
     handler: str
@@ -39,7 +41,7 @@ class QueueId(NamedTuple):
     ordered: bool = False
 
 
-UNREADABLE = QueueId("")  # records that are not tasks; they go to the dead-letter queue
+UNREADABLE = QueueId("")  # the queue of records that cannot be read as tasks; they go to the dead-letter queue
 
 
 class QueueCount(NamedTuple):
@@ -47,14 +49,14 @@ class QueueCount(NamedTuple):
 
     Attributes:
         handler: The handler's name.
-        kind: The category of its work.
+        kind: The kind, as in `QueueId`.
         lane: The lane in the record of the oldest waiting task.
         waiting: Tasks that have not been dispatched.
-        dispatched: Tasks that are in flight on this node or lent to another.
-        held: Tasks that cannot be dispatched, because they are in doubt or a run elsewhere has claimed them.
-        queues: The number of queues in the index, counted per partition.
+        dispatched: Tasks that are in flight on this node, or that it has passed to another node to run.
+        held: Tasks that cannot be dispatched, because they are running elsewhere or are counted in `in_doubt`.
+        queues: The number of queues that these tasks form. A queue counts once for each partition that it is in.
         since_ms: The wall-clock time at which the oldest waiting task was stored, or 0.
-        in_doubt: The held tasks for which an operator must decide whether they took effect.
+        in_doubt: The held tasks that may or may not have taken effect, which an operator must decide.
         ordered: The waiting tasks that are behind another task with their order key.
     """
 
@@ -87,7 +89,9 @@ class IndexSummary:
     cached_bytes: int = 0
 
 
-# Above this index size, submits of the handlers that fill the index are refused. At twice the size, scanning stops.
+# Above this index size, new tasks are refused for the handlers that fill the index. At twice this size, the node stops
+# reading records into the index.
 INDEX_BYTES_MAX = 256 << 20
+# The size of an index is estimated from these two figures.
 INDEX_BYTES_PER_TASK = 4  # two roaring bitmaps with at most two bytes per offset each
 INDEX_BYTES_PER_QUEUE = 1500

@@ -1,7 +1,8 @@
 """The results of operator calls about nodes and their machines.
 
-The *ledger* is the state that the nodes replicate with Raft; it issues task keys (IDs) and records which are executed.
-A *peer address* is a node's Raft address. A *lane* is one of four classes of tasks with similar cost.
+The *ledger* is the state that the nodes replicate with Raft; it issues task keys (IDs) and records which are
+*executed*, meaning that their tasks have finished. A *peer address* is a node's Raft address. A *lane* is one of four
+classes of tasks with similar cost.
 """
 
 from __future__ import annotations
@@ -86,7 +87,7 @@ class NodeView:
         leader: The leader's peer address, or `None` if no leader is known.
         is_leader: Whether this node is the leader.
         term: The current Raft term.
-        session: Its session number in the ledger, or `None`.
+        session: The number of its session, its leased membership in the ledger, or `None`.
         executed: The number of executed keys in its replica of the ledger.
         high_water: The lowest key that has not been issued.
         state_hash: A hash of its ledger state, for comparing replicas.

@@ -11,7 +11,7 @@ import java.util.Arrays;
 import java.util.List;
 
 /**
- * A worker slot: one thread that runs tasks sequentially, and that other threads can interrupt.
+ * A seat is a worker slot: one thread that runs tasks sequentially, and that other threads can interrupt.
  *
  * <p>The Python worker process that hosts the JVM creates one for each of its task threads, and calls {@link #run}.
  *
@@ -24,7 +24,10 @@ public final class Seat {
         void progress(long seat, long run, double done, double total, String note);
     }
 
-    private static final int CLASSES_MAX = 16;
+    private static final int CLASSES_MAX = 16; // exception class names reported per failure
+    private static final int TAG_RESULT = 0;
+    private static final int TAG_RESULT_AND_OUTPUT = 1;
+    private static final int TAG_FAILURE = 2;
 
     private final Thread thread = Thread.currentThread();
     private final Output.Capture output = Output.open();
@@ -70,15 +73,15 @@ public final class Seat {
         try {
             result = isCheck ? call.check(context, arguments) : call.run(context, arguments);
         } catch (Throwable error) {
-            return tagged(2, failure(error));
+            return tagged(TAG_FAILURE, failure(error));
         } finally {
             end();
         }
         String printed = output.take();
         if (printed != null) {
-            return tagged(1, Arrays.asList(result, printed));
+            return tagged(TAG_RESULT_AND_OUTPUT, Arrays.asList(result, printed));
         }
-        return result == null ? null : prefixed(0, result);
+        return result == null ? null : prefixed(TAG_RESULT, result);
     }
 
     /** Runs a task without a trace. Workers that were written before tracing call this overload. */
@@ -109,10 +112,10 @@ public final class Seat {
     /** Returns the message, stack trace, class names, retry delay, whether the failure is final, and the output. */
     private List<Object> failure(Throwable error) {
         List<String> classes = new ArrayList<>();
-        for (Class<?> kind = error.getClass();
-                kind != Throwable.class && kind != null && classes.size() < CLASSES_MAX;
-                kind = kind.getSuperclass()) {
-            classes.add(kind.getName());
+        for (Class<?> type = error.getClass();
+                type != Throwable.class && type != null && classes.size() < CLASSES_MAX;
+                type = type.getSuperclass()) {
+            classes.add(type.getName());
         }
         String message;
         StringWriter trace = new StringWriter();
