@@ -48,11 +48,12 @@ def measure(running: RunningCluster, directory: Path, plan: Plan, values: Mappin
     restarted, *others = running.nodes  # a voter, because only voters own partitions
     # The client connects only to the nodes that keep running.
     with Client(",".join(str(node["api"]) for node in others)) as client:
-        load(client, directory / "warm", RATE, WARM_S)
+        load(client, directory / "warm", RATE, WARM_S)  # warm up
         file, seconds = directory / "moments", 3 * plan.watched_s
         sent: list[LoadResult] = []  # receives the one result of the submitting thread
-        # A task's key (its integer ID) selects its partition, and `TASKS_TOGETHER` consecutive keys share one. Such a
-        # block would last for over a second and could miss the handover, so keys are taken from all blocks in turn.
+        # A task's key (its integer ID) selects its partition, and `TASKS_TOGETHER` consecutive keys share one. With
+        # consecutive keys, all tasks would go to one partition for over a second, perhaps not one that is being handed
+        # over. Keys are therefore taken from many such blocks in turn.
         blocks = [client.reserve(TASKS_TOGETHER) for _ in range(round(RATE * seconds) // TASKS_TOGETHER + 1)]
         keys = deque(key for row in zip(*blocks, strict=True) for key in row)
 
@@ -69,19 +70,23 @@ def measure(running: RunningCluster, directory: Path, plan: Plan, values: Mappin
             )
 
         submitting = threading.Thread(target=submit_all, name="submits")
-        began_s = time.monotonic()
+        began_at_s = time.monotonic()
         submitting.start()
         time.sleep(plan.watched_s)
-        left_s = time.monotonic()
+        left_at_s = time.monotonic()
         os.kill(int(restarted["pid"]), signal.SIGTERM)
         running.cluster.await_end(str(restarted["name"]), timeout_s=NODE_TIMEOUT_S)
-        time.sleep(max(0.0, left_s + plan.watched_s - time.monotonic()))
-        joined_s = time.monotonic()
+        time.sleep(max(0.0, left_at_s + plan.watched_s - time.monotonic()))
+        joined_at_s = time.monotonic()
         running.cluster.start_node(str(restarted["name"]))
         submitting.join(seconds + NODE_TIMEOUT_S)
     if not sent or sent[0].failed:
         raise RuntimeError(f"submits failed: {sent[0].why if sent else 'they did not end'}")
-    periods = {"calm": (began_s, left_s), "leaves": (left_s, joined_s), "joins": (joined_s, float("inf"))}
+    periods = {
+        "calm": (began_at_s, left_at_s),
+        "leaves": (left_at_s, joined_at_s),
+        "joins": (joined_at_s, float("inf")),
+    }
     started = first_starts(file, sent[0].count)
     for name, (from_s, until_s) in periods.items():
         waits_s = [

@@ -34,7 +34,8 @@ from quorate.consensus.storage.segments import is_segment
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, decode_snapshot, is_snapshot
 from quorate.consensus.storage.votes import SLOT_NAMES
 
-COPIES_MAX = 10  # attempts to copy a directory, because a running node may delete files during the copy
+COPY_ATTEMPTS = 10  # a running node may delete files while its directory is being copied
+RECENT_ENTRIES = 1000  # how many of the last log entries are searched for the latest time
 
 
 class StoredLedger:
@@ -77,7 +78,8 @@ class StoredLedger:
     @property
     def index(self) -> int:
         """The index of the last log entry. Among copies of one ledger, the highest index is the most complete."""
-        return self._last[1]
+        _, index, _ = self._last
+        return index
 
     @property
     def executed_count(self) -> int:
@@ -155,7 +157,8 @@ class StoredLedger:
         )
         try:
             self._write(storage.snapshots, (node,))
-            storage.journal.setCurrentTerm(self._last[2], None)  # the next leader's term must exceed all in the log
+            _, _, last_term = self._last
+            storage.journal.setCurrentTerm(last_term, None)  # the next leader's term must exceed all in the log
         finally:
             storage.journal._destroy()
         return moved
@@ -207,7 +210,7 @@ class StoredLedger:
                         self._ledger.apply(data, term)
                 self.members = group_log(storage.journal, storage.founders, start).current
                 self._before, self._last = entries[-2:]
-                self._advance_time(entries[-1000:])
+                self._advance_time(entries[-RECENT_ENTRIES:])
             finally:
                 storage.journal._destroy()
 
@@ -237,7 +240,7 @@ def _move_away(directory: Path) -> Path:
 
 def _copy(source: Path, target: Path) -> None:
     """Copy the snapshots, then the votes, then the segments, so that each part covers what the earlier ones need."""
-    for attempt in range(COPIES_MAX):
+    for attempt in range(COPY_ATTEMPTS):
         try:
             names = os.listdir(source)
             snapshots = [name for name in names if is_snapshot(name)]
@@ -247,7 +250,7 @@ def _copy(source: Path, target: Path) -> None:
                 shutil.copyfile(source / name, target / name)
             return
         except FileNotFoundError:
-            if attempt == COPIES_MAX - 1 or not (source / IDENTITY_NAME).exists():
+            if attempt == COPY_ATTEMPTS - 1 or not (source / IDENTITY_NAME).exists():
                 raise
             for name in os.listdir(target):
                 (target / name).unlink()

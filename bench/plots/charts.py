@@ -21,7 +21,7 @@ FACTOR_MAX = 1000.0  # caps the bar of a time that is close to zero
 
 def draw(reports: Sequence[Mapping[str, Any]], where: Path) -> str:
     """Write the charts into `where`, and return a message for the user."""
-    # `Figure` is matplotlib's class, or None if matplotlib is not installed.
+    # `Figure` is matplotlib's class for a picture, not a benchmark figure. It is None without matplotlib.
     if Figure is None:
         return NOT_INSTALLED
     pictures = {"targets.svg": _targets_chart(reports), "peers.svg": _peers_chart(reports)}
@@ -81,19 +81,19 @@ def _leader_chart(figures: Mapping[str, Any]) -> Any:
         "cpu_us_of_leader": ("for a task, us", 1.0),
     }
     for axes, (name, (title, factor)) in zip(picture.subplots(1, 2), series.items(), strict=True):
-        # The summaries by cluster size, from figures with names such as `cpu_us_of_leader_6_nodes`.
-        found = {
+        # The figures have names such as `cpu_us_of_leader_6_nodes`.
+        by_node_count = {
             int(figure.removeprefix(f"{name}_").removesuffix("_nodes")): summary
             for figure, summary in figures.items()
             if figure.startswith(name) and summary["median"] is not None
         }
-        medians = [summary["median"] * factor for summary in found.values()]
-        error_bars = [[(summary["median"] - summary["min"]) * factor for summary in found.values()]]
-        error_bars.append([(summary["max"] - summary["median"]) * factor for summary in found.values()])
-        axes.errorbar(list(found), medians, yerr=error_bars, color=OWN_COLOUR, marker="o", capsize=3)
+        medians = [summary["median"] * factor for summary in by_node_count.values()]
+        error_bars = [[(summary["median"] - summary["min"]) * factor for summary in by_node_count.values()]]
+        error_bars.append([(summary["max"] - summary["median"]) * factor for summary in by_node_count.values()])
+        axes.errorbar(list(by_node_count), medians, yerr=error_bars, color=OWN_COLOUR, marker="o", capsize=3)
         axes.set_title(f"the leader {title}", fontsize=9)
         axes.set_xlabel("nodes, three of which vote", fontsize=8)
-        axes.set_xticks(list(found))
+        axes.set_xticks(list(by_node_count))
         axes.set_ylim(bottom=0)
     return picture
 

@@ -3,9 +3,9 @@
 It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. Its *tables* hold the limits,
-schedules, partition owners and so on. The executor manages the worker processes. A *claim* in the ledger is the right
-to run a task, and a *mark* records the task as executed.
+The *ledger* is the state that Raft replicates, and the node accesses it through a `KeyService`, named `keys`. The
+ledger's *tables* hold the limits, schedules, partition owners and so on. A *claim* in the ledger is the right to run a
+task, and a *mark* records the task as executed. The executor manages the worker processes.
 """
 
 from __future__ import annotations
@@ -37,10 +37,11 @@ from quorate.executor import Executor, Guarantee, Outcome
 from quorate.executor.errors import needs_linux
 from quorate.executor.task import LogForm
 
-LEAVE_AFTER_S = 0.05  # for the executor to return its queued tasks, which then need no claim for the handover
-MARKS_WITHIN_S = 3.0  # at shutdown, for the marks of finished tasks, which would otherwise run again
-KAFKA_TRIES = 3  # each waits for a broker first
-HANDLERS_S = 300.0  # for imports and start hooks of handlers, which may load a large model
+# At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
+HANDOVER_DELAY_S = 0.05
+MARKS_WITHIN_S = 3.0  # how long a shutdown waits for finished tasks to be marked, so that they do not run again
+KAFKA_TRIES = 3  # attempts to create the topics and check the ACLs
+HANDLERS_S = 300.0  # the timeout for the handlers' imports and start hooks, which may load a large model
 BUG_EXCEPTIONS = (
     ArithmeticError,
     AssertionError,
@@ -225,7 +226,7 @@ class Node(NodeApi):
         if parts is not None and parts.is_started:
             core.labels.stop()
             # Stopping the executor blocks while tasks finish, so the partitions are handed over from another thread.
-            handover_timer = threading.Timer(LEAVE_AFTER_S, parts.hand_over)
+            handover_timer = threading.Timer(HANDOVER_DELAY_S, parts.hand_over)
             handover_timer.start()
             core.executor.stop(grace_s)
             handover_timer.cancel()

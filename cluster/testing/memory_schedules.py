@@ -1,8 +1,8 @@
 """The schedules of an in-memory test cluster, fired by the same logic as in a real cluster.
 
 Schedules are stored in a table of the *ledger*, the state that a real cluster replicates with Raft. The table changes
-only through commands, which `add`, `change`, `fire` and `confirm` build. An `Agenda` mirrors the table, and orders the
-schedules by their next due time.
+only through commands, which the imported functions `add`, `change`, `fire` and `confirm` build. An `Agenda` mirrors the
+table, and orders the schedules by their next due time.
 
 A *firing* is one occurrence of a schedule. It is first recorded in the table with the key (the ID) of its task, then
 submitted as a task, and then confirmed. Until it is confirmed, it is *open*.
@@ -54,11 +54,12 @@ class MemorySchedules:
         return is_new
 
     def change(self, verb: str, name: str, *, key: int, who: str) -> None:
-        """Apply an operator's action, such as "pause", to a schedule."""
+        """Apply an operator's action, such as "pause", to a schedule. The action "run" gives its task `key`."""
         self._command(change(verb, name, key, who or "unknown"))
         self.fire()
 
     def page(self, names: Sequence[str], *, after: str, coming: int) -> SchedulesPage:
+        """Return the schedules whose names sort after `after`, each with up to `coming` upcoming fire times."""
         return page_of(self._table.states(), names, after=after, coming=coming)
 
     def next_ms(self) -> int | None:
@@ -67,7 +68,7 @@ class MemorySchedules:
     def fire(self) -> None:
         """Submit the firings that are due, and the queued firings whose previous run has finished."""
         # Each pass submits the recorded firings and then records new ones, until a pass finds nothing to decide.
-        due: list[Entry] | None = None
+        due: list[Entry] | None = None  # None before the first pass
         while due is None or due:
             self._agenda.follow(self._table.states())
             for name in sorted(self._agenda.open):

@@ -89,7 +89,10 @@ NO_TIMES = Times()
 
 
 def times_of(task: NewTask, now_ms: float) -> Times:
-    """Return a task's due and expiry times. Expiry counts from `now_ms` or a later due time. Raises `Refused`."""
+    """Return a task's due and expiry times. Raises `Refused`.
+
+    The expiry counts from `now_ms` or from the due time, whichever is later.
+    """
     if not (task.delay_s or task.at_ms or task.expires_s):
         return NO_TIMES
     start_ms = _due_ms(task, now_ms) if task.delay_s or task.at_ms else None
@@ -106,7 +109,7 @@ def _due_ms(task: NewTask, now_ms: float) -> int:
         raise Refused("a delay and a time were both given: use one")
     if task.when_due not in tuple(WhenDue):
         raise Refused(f"when_due {task.when_due[:40]!r}: use one of {', '.join(WhenDue)}")
-    rest_s = task.delay_s or (task.at_ms - now_ms) / 1000
-    if not rest_s <= DUE_MAX_S or task.delay_s < 0:  # `not <=` also rejects NaN
-        raise Refused(f"a delay of {rest_s:g} s: use 0 to {DUE_MAX_S:g} s ({DUE_MAX_S / DAY_S:g} days)")
+    remaining_s = task.delay_s or (task.at_ms - now_ms) / 1000
+    if not remaining_s <= DUE_MAX_S or task.delay_s < 0:  # `not <=` also rejects NaN
+        raise Refused(f"a delay of {remaining_s:g} s: use 0 to {DUE_MAX_S:g} s ({DUE_MAX_S / DAY_S:g} days)")
     return task.at_ms or due_ms(now_ms, task.delay_s)

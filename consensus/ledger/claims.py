@@ -4,18 +4,21 @@ This is one table of the *ledger*, the state that Raft replicates. Before a node
 *key*, an integer ID. The claim belongs to the node's *session*, which is closed if the node stops renewing its lease.
 The table applies five commands:
 
-- `CLAIM` asks for the right to run keys. Each key comes with `after`, the number of the failed attempt that this run
-  retries, or 0 for a first run. The claim of a closed session can be taken over.
-- `RELEASE` gives claims up without a run.
-- `FAIL` ends claims after a failed run.
+- `CLAIM` asks for the right to run keys. Each key comes with a number called `after`: a retry comes *after* the failed
+  attempt with that number, and a first run has 0. A granted claim is in the state `HELD`. If its session is closed,
+  another session can take it over.
+- `RELEASE` gives claims up without a run. Their state becomes `RELEASED`.
+- `FAIL` gives claims up after a failed run. Their state becomes `ENDED`.
 - `DOUBT` records that it is unknown whether a run had its effect. No node can claim such a key.
 - `RESOLVE` records an operator's decision about keys in doubt.
 
-A claim is *standing* while it is held or in doubt, and each session counts its standing claims. When a key is marked as
-executed, `marks.py` calls one of the `remove_` methods.
+A claim is *standing* while it is held or in doubt, and each session counts its standing claims. When a key is *marked*
+as executed (finished, with any outcome), `marks.py` removes its claim through one of the `remove_` methods.
 
 For speed, claims have two compact forms. A *row* is one claim packed into two integers (`claim.py`). A *first claim* is
 a claim on a key that was never claimed before; a batch of them is stored as a bitmap of keys (`claim_rows.py`).
+
+Commands and answers encode a set of keys as ranges of consecutive keys, which `commands.py` calls "runs".
 """
 
 from __future__ import annotations
@@ -56,7 +59,7 @@ from quorate.consensus.ledger.sessions import Sessions
 from quorate.consensus.ledger.sharded_bitmap import Keys, count, from_keys, from_ranges
 from quorate.consensus.ledger.table import Context
 
-COMMAND_KEYS_MAX = 8192  # the most keys in a command that is answered per key
+COMMAND_KEYS_MAX = 8192  # limits the size of a command whose answer has an entry for each key
 WHY_CHARACTERS_MAX = 500
 
 
@@ -81,6 +84,7 @@ class Claims:
         return len(self._rows)
 
     def get(self, key: int) -> Claim | None:
+        """Return the claim on a key, or `None`. Threads that do not apply the Raft log must use `read` instead."""
         row = self._rows.get(key)
         return None if row is None else unpack_claim(key, row)
 
@@ -196,7 +200,10 @@ class Claims:
         return True
 
     def _claim_singly(self, session: int, keys: Sequence[int], afters: Sequence[int]) -> list[int]:
-        """Decide each claim, and return `[kind, attempt, session]` for every key as one flat list."""
+        """Decide each claim, and return `[kind, attempt, session]` for every key as one flat list.
+
+        `afters` has the `after` number of each key. `kind` is a `ClaimKind`, where `GO` means that the task may run.
+        """
         answers: list[int] = []
         changes: list[Change] = []
         previous_sessions: list[int] = []  # closed sessions whose claims are taken over
@@ -205,15 +212,15 @@ class Claims:
             if key in executed:
                 answers += (ClaimKind.EXECUTED, 0, 0)
                 continue
-            # The attempt must exceed `after` even without a stored claim, because an unclaimed run may have failed.
+            # Some tasks run without a claim, so attempt `after` may have failed even though no claim is stored.
             attempt = after + 1
-            if row is None:  # the usual case: the key has no claim, so the new row is packed inline for speed
+            if row is None:  # the usual case, so the packing in `Claim.change` is inlined for speed
                 kind = ClaimKind.GO
                 change: Change = (key, (after << 32 | attempt, session << FLAG_BITS))
             else:
                 latest = unpack_claim(key, row)
                 kind = decide_claim(latest, after, self._sessions.open(latest.session))
-                if kind not in TAKEN:
+                if kind not in TAKEN:  # the claim is refused
                     answers += (kind, latest.attempt, latest.session)
                     continue
                 attempt = max(after, latest.attempt) + 1
@@ -223,8 +230,8 @@ class Claims:
                     attempt,
                     session,
                     ClaimState.HELD,
-                    disturbed=kind is ClaimKind.RECOVER,
-                    resolved=kind is ClaimKind.RESOLVED,
+                    disturbed=kind is ClaimKind.RECOVER,  # an earlier attempt may have run
+                    resolved=kind is ClaimKind.RESOLVED,  # an operator has confirmed that it had no effect
                 ).change()
                 if latest.standing():
                     previous_sessions.append(latest.session)
@@ -310,6 +317,7 @@ class Claims:
 
     def _convert_from_version_1(self, whys: Sequence[bytes]) -> None:
         """Convert from version 1, which had three flag bits and stored only the reason of a doubt."""
+        # Shift the session number to its new position, and keep the three flag bits below it.
         rows = [
             (key, (attempts, session_flags >> 3 << FLAG_BITS | session_flags & 7))
             for key, attempts, session_flags in self._rows.rows()

@@ -30,8 +30,8 @@ import msgpack
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, Origin, SessionClosed
 
 NODE_CHARACTERS_MAX = 255
-# Limits per incarnation. While a process may still ask for the answers to one entry, all later answers are stored too.
-# The limits cover about 30 s of heavy load. Beyond them, the oldest answers are discarded.
+# An incarnation stores all answers from the oldest entry that its process may still ask about, so one slow entry lets
+# them pile up. Its limits cover about 30 s of heavy load. Beyond them, the oldest answers are dropped.
 STORED_ANSWERS_MAX = 16_384
 STORED_BYTES_MAX = 8 << 20
 

@@ -14,7 +14,8 @@ from typing import Any
 OUT_BYTES_MAX = 2 << 20  # the send buffer's limit; more would only delay Raft's heartbeats behind entries and snapshots
 READ_BYTES = 256 * 1024
 TLS_RECORD_BYTES = 16 * 1024  # OpenSSL returns one record per call
-_TLS_RECORD_KINDS = range(20, 25)  # the first byte of a TLS record; no valid frame length starts with these
+# The possible first bytes of a TLS record. A plaintext frame starts with its length, whose first byte is none of these.
+_TLS_RECORD_KINDS = range(20, 25)
 
 
 class NotTls(OSError):

@@ -25,7 +25,7 @@ SLOWDOWN_MIN = 0.05  # below this, tasks hardly wait and there is nothing to gai
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """The workload of one handler and kind.
+    """The workload of one handler and *kind*, a named subset of the handler's tasks.
 
     `is_long` says whether it would be long under each of `CUTOFFS_S`. All entries are equal if it declares its lane.
     """
@@ -38,7 +38,7 @@ class Load:
 
 def delay_s(loads: Sequence[Load], slots: int) -> float:
     """Return the mean queueing delay with `slots` slots, or infinity if they cannot keep up."""
-    work = sum(load.runs_per_s * load.mean_s for load in loads)
+    work = sum(load.runs_per_s * load.mean_s for load in loads)  # the mean number of slots that the tasks need
     if work == 0.0:
         return 0.0
     if slots < 1 or work >= slots:
@@ -46,8 +46,8 @@ def delay_s(loads: Sequence[Load], slots: int) -> float:
     rho = work / slots  # utilization
     squares = sum(load.runs_per_s * load.mean_square_s2 for load in loads)
     # Sakasegawa's wait in units of the mean run time. It is then scaled by E[S^2] / (2 E[S]) for run times S.
-    queue = math.pow(rho, math.sqrt(2 * (slots + 1)) - 1) / (slots * (1 - rho))
-    return queue * squares / (2 * work)
+    relative_wait = math.pow(rho, math.sqrt(2 * (slots + 1)) - 1) / (slots * (1 - rho))
+    return relative_wait * squares / (2 * work)
 
 
 def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
@@ -69,9 +69,9 @@ def slowdown(loads: Sequence[Load], step: int, slots: int) -> float:
 
 
 def next_cutoff(loads: Sequence[Load], cutoff_s: float, slots: int) -> tuple[float, str] | None:
-    """Return the next cutoff on the way to the best one and the reason, or `None` to keep the current cutoff.
+    """Move one step toward the best cutoff. Return `(new cutoff, reason)`, or `None` to keep the current cutoff.
 
-    The cutoff does not move while a lane is overloaded, because relabeling long tasks as short would make a flood
+    The cutoff does not move while a lane is overloaded, because relabeling long tasks as short would make the overload
     worse. Cutoffs that would make all long tasks short are excluded, because the next short task would wait behind them
     all. When tasks hardly wait, the cutoff returns to its initial value, which is the best choice for new handlers.
     """

@@ -59,8 +59,8 @@ class Move:
 class RunHere:
     """Offer these due tasks to this node, then call `ran` or `requeue` for each.
 
-    `queue` has their common handler, priority and tenant. `is_taken_over` is true if the partition's previous owner may
-    have died while running them.
+    The tasks all have the handler, priority and tenant that `queue` names. `is_taken_over` is true if the partition's
+    previous owner may have died while running them.
     """
 
     queue: QueueId

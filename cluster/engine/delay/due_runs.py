@@ -1,13 +1,15 @@
-"""Tracks due tasks that run on this node while their records are still on a delay tier.
+"""Tracks delayed tasks that are running on this node while their records are still in a delay tier.
 
-A *delay tier* is a Kafka topic in which delayed tasks wait. A short task that becomes due runs directly from there, and
-its record is *open* until the run ends. A tier's partition holds the tasks of all handlers, so one slow task must not
-hold back its committed offset for long.
+A *delay tier* is a Kafka topic in which delayed tasks wait. A short task that becomes due runs directly from there. Its
+record is *open* until the run ends, and the partition's offset cannot be committed past an open record. The partition
+holds the tasks of all handlers, so one slow task must not keep its record open for long.
 
-Tasks of one *queue* (the same handler, priority and tenant) that start within a few seconds form a *batch*, whose ID is
-a `RecordOrigin`. After ten seconds, or when the partition is handed over to another node, the batch is *given up*. The
-caller then *claims* its running tasks through Raft, so that no other node starts them, and moves their records to the
-task topic.
+Open records are therefore timed, in batches. A *batch* has the tasks of one partition and one *queue* (the same
+handler, priority and tenant) that started within a few seconds. Its ID is a `RecordOrigin`, named `origin` below.
+
+After ten seconds, or when the partition is handed over to another node, a batch is *given up*, which means that the
+tier stops waiting for its runs to end. The caller then claims the running tasks through Raft, so that no other node
+starts them, and moves their records to the task topic.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPa
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin, Source
 
-SHARED_S = 5.0  # how long a batch accepts further tasks
+SHARED_S = 5.0  # how long after its first task a batch accepts further tasks
 GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the batch
 
 
@@ -50,7 +52,7 @@ class DueRuns:
         return {origin.partition for origin, batch in self._batches.items() if batch.open}
 
     def begin(self, queue: QueueId, records: Sequence[MovingRecord], now: float) -> RecordOrigin:
-        """Open records of one partition, and return the ID of their batch."""
+        """Add the records of starting tasks to a batch, and return its ID. They must all be from one partition."""
         tier_partition = records[0].tier_partition
         origin = self._newest.get((queue, tier_partition))
         if origin is None or now >= self._batches[origin].since + SHARED_S:
@@ -63,16 +65,16 @@ class DueRuns:
         return origin
 
     def end(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[MovingRecord]:
-        """Close these offsets, and return the records of those that were open."""
+        """Remove the open records at these offsets from the batch, and return them. Other offsets are ignored."""
         batch = self._batches.get(origin)
         ended = [] if batch is None else [batch.open.pop(offset) for offset in offsets if offset in batch.open]
         self._open -= len(ended)
         return ended
 
     def give_up(self, now: float, leaving: Collection[int] = ()) -> list[RecordOrigin]:
-        """Give up the batches that are old or whose partition number is in `leaving`.
+        """Give up the batches that are too old, or whose partition number is in `leaving` because of a handover.
 
-        Return those that have open records and were not given up before. Those without open records are forgotten.
+        Return the IDs of the newly given-up batches. A batch without open records is forgotten instead.
         """
         given_up = []
         for origin, batch in list(self._batches.items()):
@@ -94,8 +96,12 @@ class DueRuns:
         ]
 
     def drop(self, number: int) -> list[RecordOrigin]:
-        """Forget a lost partition number. Return its batches with open records that were not given up before."""
-        given_up = self.give_up(now=float("-inf"), leaving=[number])  # at this time, no batch counts as old
+        """Give up and forget all batches of a partition number that this node has lost.
+
+        Return the IDs of the newly given-up batches, as `give_up` does.
+        """
+        # With `now` at minus infinity, no batch is too old, so only this partition's batches are given up.
+        given_up = self.give_up(now=float("-inf"), leaving=[number])
         for origin in [origin for origin in self._batches if origin.partition == number]:
             self._forget(origin)
         return given_up

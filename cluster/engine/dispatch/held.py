@@ -1,12 +1,16 @@
-"""Holds Kafka records whose tasks cannot be dispatched for now, until they can be or need not be.
+"""Sets aside Kafka records whose tasks cannot be dispatched yet, and detects when that changes.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome.
+Before a node runs a task, it may *claim* the task's *key* (its integer ID) in the *ledger*, the state that Raft
+replicates. The claim belongs to the node's *session*, which stays open while the node renews its lease.
 
-A record is held while another session has claimed its key, while the key is *in doubt* (an operator must decide whether
-it took effect), or while the key is already in flight. Held records wait outside their queues. The local replica of the
-ledger is polled for them, which costs no network traffic.
+A record is *held*, outside its queue, for one of three reasons:
+
+- The open session of another node has claimed its key.
+- Its key is *in doubt*: an operator must decide whether the task took effect.
+- Its task is already in flight on this node, or this node has lent it to another node with free workers.
+
+The record is held until the reason goes away, or until the ledger records the key as *executed* (finished, with any
+outcome). Held keys are polled in the local replica of the ledger, which costs no network traffic.
 """
 
 from __future__ import annotations
@@ -27,22 +31,25 @@ Entry = tuple[RecordOrigin, int]  # a record's queue and partition, and its offs
 
 
 def blocked_keys(claims: Collection[Claim], ledger: Ledger, *, own_is_free: bool) -> set[int]:
-    """Return the keys that are in doubt or held by an open session.
+    """Return the keys that are in doubt or claimed by an open session.
 
-    With `own_is_free`, claims of this node's session do not count, because the code that runs claimed tasks
-    (`TaskLife`) resolves those itself.
+    If `own_is_free` is true, a claim of this node's own session blocks its key only if it is in doubt. The code that
+    runs claimed tasks (`TaskLife`) deals with the node's other claims itself.
     """
-    active = [claim for claim in claims if claim.standing()]  # held or in doubt
+    active = [claim for claim in claims if claim.standing()]  # leaves out failed and released claims
     if not active:
         return set()
-    holders = {session.number for session in ledger.sessions() if session.open}
+    open_sessions = {session.number for session in ledger.sessions() if session.open}
     if own_is_free:
-        holders.discard(ledger.session or 0)
-    return {claim.key for claim in active if claim.state is ClaimState.IN_DOUBT or claim.session in holders}
+        open_sessions.discard(ledger.session or 0)
+    return {claim.key for claim in active if claim.state is ClaimState.IN_DOUBT or claim.session in open_sessions}
 
 
 class HeldRecords:
-    """Held records by key. Those in doubt are only polled after some doubt has been resolved.
+    """The held records, by key.
+
+    A key can stay in doubt for a long time, so such keys are kept apart. They are polled again only after the ledger
+    reports that some key is no longer in doubt.
 
     Attributes:
         counts: The number of held records in each queue and partition.
@@ -52,8 +59,8 @@ class HeldRecords:
         self._ledger = ledger
         self._polled: dict[int, list[Entry]] = {}
         self._in_doubt: dict[int, list[Entry]] = {}
-        self._doubts_ended = 0
-        self._poll_s = 0.0
+        self._doubts_ended = 0  # the ledger's count of ended doubts at the last poll
+        self._next_poll_s = 0.0
         self.counts: Counter[RecordOrigin] = Counter()
 
     def __len__(self) -> int:
@@ -62,7 +69,7 @@ class HeldRecords:
     @property
     def next_poll_s(self) -> float | None:
         """When `poll` is next due, or None if nothing is being polled."""
-        return self._poll_s if self._polled else None
+        return self._next_poll_s if self._polled else None
 
     def in_doubt(self) -> Counter[RecordOrigin]:
         """Count the records whose keys are in doubt."""
@@ -87,19 +94,22 @@ class HeldRecords:
         self.discard([*self._polled, *self._in_doubt], lambda entry: entry[0].assignment == assignment)
 
     def poll(self, is_busy: Callable[[int], bool], now: float) -> tuple[list[Entry], list[Entry]]:
-        """Remove and return the records whose keys were executed, and those that may be dispatched again.
+        """Remove the records that need no longer be held, and return them as `(finished, free)`.
 
-        `is_busy(key)` says whether the key is in flight on this node or lent by it.
+        The keys of the `finished` records have been executed, and the `free` records may be dispatched again.
+        `is_busy(key)` says whether the task is in flight on this node or has been lent to another node.
         """
-        if now < self._poll_s or not self:
+        if now < self._next_poll_s or not self:
             return [], []
-        self._poll_s = now + POLL_S
+        self._next_poll_s = now + POLL_S
         # The ledger's counter of resolved doubts has changed, so poll the keys in doubt again.
         if (ended := self._ledger.doubts_ended()) != self._doubts_ended:
             self._doubts_ended, self._polled, self._in_doubt = ended, self._polled | self._in_doubt, {}
         # Keys that stay blocked are inserted again at the end, so all keys get their turn.
         keys = list(islice(self._polled, POLL_KEYS_MAX))
-        claims = self._ledger.claims_among(keys)  # first, because a claim disappears when its key is executed
+        # Read the claims before asking which keys are executed. Executing a key removes its claim, so in the opposite
+        # order, a key that is executed between the two reads would look free.
+        claims = self._ledger.claims_among(keys)
         blocked = blocked_keys(claims, self._ledger, own_is_free=True)
         doubted = {claim.key for claim in claims if claim.state is ClaimState.IN_DOUBT}
         finished: list[Entry] = []

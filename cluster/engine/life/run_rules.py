@@ -1,13 +1,20 @@
-"""Decides whether a claimed task may start, and what follows from the end of its run.
+"""Decides whether a claimed task may start, and what happens after its run ends.
 
-This includes the recovery of a task whose node died between the effect and the mark. Under a claim of the current
-session, a task starts immediately, after a check, or not at all. A run is reported as ended only once it has stopped,
-so the next attempt may start as soon as the ledger grants it.
+A node *claims* a task's *key* (its integer ID) in the *ledger*, the state that Raft replicates, to get the right to run
+it. The claim belongs to the node's *session*, which lasts while the node renews its lease. When the task has finished,
+with any outcome, the node *marks* the key as executed.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. A task is *unwanted*
-while it is being cancelled, and a *suspect* if it may have killed its node (`isolation.py`).
+A node can die after a task has taken effect but before it is marked. What the next node does with the task depends on
+the task's guarantee:
+
+- An at-least-once task runs again.
+- An at-most-once task is *abandoned*: it is dead-lettered without another run.
+- An exactly-once task first gets a *check*: its handler's function that reports whether an earlier attempt took effect.
+
+A task that was in flight during repeated node deaths may be their cause, and is called a *suspect* (`isolation.py`). A
+task that is being cancelled is called *unwanted*.
+
+The end of a run is reported only once the run has stopped, so the next attempt may start as soon as it is claimed.
 """
 
 from __future__ import annotations
@@ -23,13 +30,18 @@ from quorate.cluster.engine.life.timers import CHECK_FOR_S, check_again_s
 from quorate.consensus import Outcome
 from quorate.executor import Answer, Guarantee
 
-ABANDONED = "abandoned: "  # starts the reason in a dead record; a rebuilt ledger reads the outcome from it
+# The prefix of an abandoned task's dead-letter reason. When the ledger is rebuilt, the prefix identifies the outcome.
+ABANDONED = "abandoned: "
 LOST = "its outcome is unknown"
 SUSPECTED = "its node died repeatedly while it was in flight, so it is suspected of causing the deaths"
 
 
 class RunRules:
-    """Chooses the next step for a task of the state machine in `task_life.py`. `steps` carries it out."""
+    """Chooses the next step for a task of the state machine in `task_life.py`. `steps` carries it out.
+
+    `steps.store_retry` and `steps.store_dead` write a retry or a dead-letter record to Kafka. A retry with `rule=None`
+    does not count toward the task's limit of attempts.
+    """
 
     def __init__(self, store: TaskStore, steps: Steps) -> None:
         self._store, self._steps = store, steps
@@ -37,6 +49,7 @@ class RunRules:
     def begin(self, task: ClaimedTask) -> None:
         """Run, check or abandon a task whose claim has just been granted."""
         terms, steps, may_have_run = task.record.terms, self._steps, task.may_have_run
+        # If the ledger that issued the key was lost, any earlier claims on the key are unknown.
         is_from_lost_ledger = task.key < self._store.lost_below
         match terms.guarantee:
             case _ if task.is_resolved:  # an operator has confirmed that no earlier attempt took effect
@@ -44,6 +57,8 @@ class RunRules:
             case Guarantee.AT_MOST_ONCE if may_have_run:
                 self._abandon(task, f"attempt {task.attempt} was not started, because an earlier attempt may have run")
             case Guarantee.EXACTLY_ONCE if may_have_run or is_from_lost_ledger or task.record.retry_of:
+                # `retry_of` is set if an operator retried a dead task, which may have taken effect. The check waits for
+                # `settle_s`, so that an earlier effect has become visible.
                 steps.check_after(task, terms.settle_s)
             case Guarantee.EXACTLY_ONCE if terms.is_always_checked:
                 steps.check_after(task, 0.0)
@@ -56,11 +71,11 @@ class RunRules:
         match event.answer:
             case Answer.DONE:
                 steps.mark(task, Outcome.DONE)
-            case _ if task.session != store.session:
+            case _ if task.session != store.session:  # the claim was lost with its session
                 steps.claim_again(task)
-            case _ if store.is_leaving(task):
+            case _ if store.is_leaving(task):  # its partition was revoked, or the node is stopping
                 steps.release(task)
-            case Answer.NOT_DONE if not store.is_leased:
+            case Answer.NOT_DONE if not store.is_leased:  # the session does not hold its lease
                 steps.release(task)
             case Answer.NOT_DONE:
                 self._run_unless_poison(task)
@@ -73,7 +88,10 @@ class RunRules:
                 assert_never(event.answer)
 
     def succeeded(self, task: ClaimedTask, result: bytes | None) -> None:
-        """Store the result, if any, or mark the task. If its claim is still unanswered, keep the result until then."""
+        """Handle a successful run: store its result, or mark the task if there is none.
+
+        If the run started without a claim and one is being requested, keep the result until the ledger answers.
+        """
         if task.is_claiming:
             task.pending = result or b""
         elif result is None:
@@ -88,7 +106,7 @@ class RunRules:
             task.pending = ended
         elif not task.attempt:  # it ran without a claim
             self._ended_without_claim(task, ended)
-        elif ended.ending in (Ending.RETURNED, Ending.MISSING):  # it never started
+        elif ended.ending in (Ending.RETURNED, Ending.MISSING):  # the executor never started it
             steps.release(task)
         elif task.session != self._store.session:
             # The claim was lost with its session. If this process recovers it, that does not count as a node death.
@@ -98,7 +116,7 @@ class RunRules:
             self._expire(task, ended.error)
         elif task.is_unwanted:
             self._ended_unwanted(task, ended)
-        elif task.is_stopped or ended.ending is Ending.LOST:
+        elif task.is_stopped or ended.ending is Ending.LOST:  # it was told to stop, or its outcome is unknown
             if terms.guarantee is Guarantee.AT_MOST_ONCE:
                 self._abandon(task, f"attempt {task.attempt}: {ended.error or LOST}")
             else:
@@ -115,8 +133,8 @@ class RunRules:
     def _run_unless_poison(self, task: ClaimedTask) -> None:
         """Run the task, unless it may have killed the nodes that claimed it before.
 
-        After `SUSPECT_DEATHS` deaths, it is stored again as a suspect. Only a death while it ran in isolation
-        dead-letters it. `rule=None` means that a retry uses no attempt.
+        `task.lost_attempts` counts the attempts whose node died. After `SUSPECT_DEATHS` deaths, the task is retried as
+        a suspect. It is dead-lettered only if a node dies while the task is running there in isolation.
         """
         record, steps = task.record, self._steps
         if not task.lost_attempts or task.is_unwanted:
@@ -137,14 +155,20 @@ class RunRules:
         self._steps.store_dead(task, f"{ABANDONED}{reason}", outcome=Outcome.ABANDONED)
 
     def _expire(self, task: ClaimedTask, error: str) -> None:
-        """Mark the task as expired. That outcome means it never ran, so dead-letter it after an earlier attempt."""
+        """Mark the task as expired, or dead-letter it if it had an earlier attempt.
+
+        The outcome "expired" is reserved for tasks that never ran.
+        """
         if task.record.after or task.is_recovered:
             self._steps.store_dead(task, f"attempt {task.attempt} expired: {error}")
         else:
             self._steps.mark(task, Outcome.EXPIRED)
 
     def _ended_unwanted(self, task: ClaimedTask, ended: RunEnd) -> None:
-        """Handle a cancelled run that did not succeed. An exactly-once task is checked at its next claim."""
+        """Handle an unsuccessful run of a task that is being cancelled.
+
+        An exactly-once task may still have taken effect. It is retried, so that its next claim runs the check.
+        """
         if task.record.terms.guarantee is Guarantee.EXACTLY_ONCE:
             self._steps.store_retry(task, 0.0, ended.error or "cancelled", rule=None)
         else:
@@ -152,7 +176,7 @@ class RunRules:
 
     def _ended_without_claim(self, task: ClaimedTask, ended: RunEnd) -> None:
         steps = self._steps
-        if task.is_superseded:  # the session that now holds the key also has its record
+        if task.is_superseded:  # its claim was refused; the node that holds the key has a record of the task too
             steps.drop(task)
             return
         match ended.ending:

@@ -29,15 +29,15 @@ class RunTotals:
     @classmethod
     def of(cls, handlers: Iterable[HandlerRuns]) -> RunTotals:
         """Return the sum over all handlers."""
-        all_runs = list(handlers)
+        per_handler = list(handlers)
         runs, waits = Histogram(), Histogram()
-        for one in all_runs:
+        for one in per_handler:
             runs.include(one.runs)
             waits.include(one.waits)
         return cls(
-            started=sum(one.started for one in all_runs),
-            done=sum(one.done for one in all_runs),
-            failed=sum(one.failed for one in all_runs),
+            started=sum(one.started for one in per_handler),
+            done=sum(one.done for one in per_handler),
+            failed=sum(one.failed for one in per_handler),
             runs=runs,
             waits=waits,
         )
@@ -64,6 +64,7 @@ class RunHistory:
         self._begin_ms, self._before = 0, RunTotals()  # the start of the open period, and the totals at that time
 
     def is_due(self, now_ms: int) -> bool:
+        """Return whether a new period has started, so that `update` should be called."""
         return now_ms // PERIOD_MS * PERIOD_MS != self._begin_ms
 
     def update(self, totals: RunTotals, now_ms: int) -> None:

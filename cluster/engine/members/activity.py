@@ -13,7 +13,8 @@ from quorate.cluster.values.views import BacklogView, LanesView, NodeView, RunVi
 class ClusterSample:
     """One sample of the cluster. `at_s` is monotonic time, and `runs` are the recently ended runs, newest first.
 
-    `lanes` has each node's worker processes (*runners*) and the backlog by lane, a class of tasks with similar cost.
+    `lanes` has one view per node, with that node's worker processes (*runners*) and the backlog of each *lane*, a class
+    of tasks with similar cost.
     """
 
     at_s: float
@@ -55,13 +56,13 @@ class Activity:
 
 def activity(before: ClusterSample, now: ClusterSample) -> Activity:
     """Return the activity between two samples. A counter that was reset by a restart gives a rate of 0."""
-    past_s = max(now.at_s - before.at_s, 1e-3)
-    counted = {node.name: node.counters for node in before.nodes}
+    elapsed_s = max(now.at_s - before.at_s, 1e-3)
+    counters_before = {node.name: node.counters for node in before.nodes}
     lanes = {view.node: view for view in now.lanes}
 
     def rate(node: NodeView, *names: str) -> float:
-        then: Mapping[str, int] = counted.get(node.name, node.counters)
-        return sum(max(0, node.counters.get(name, 0) - then.get(name, 0)) for name in names) / past_s
+        then: Mapping[str, int] = counters_before.get(node.name, node.counters)
+        return sum(max(0, node.counters.get(name, 0) - then.get(name, 0)) for name in names) / elapsed_s
 
     nodes = []
     for node in now.nodes:
@@ -83,7 +84,7 @@ def activity(before: ClusterSample, now: ClusterSample) -> Activity:
         ended_per_s=sum(one.ended_per_s for one in nodes),
         failed_per_s=sum(rate(node, "retried", "dead") for node in now.nodes),
         nodes=tuple(nodes),
-        backlog=now.lanes[0].backlog if now.lanes else (),
+        backlog=now.lanes[0].backlog if now.lanes else (),  # every node reports the cluster-wide backlog
         needs=health(now.nodes).sentences,
         runs=tuple(now.runs),
     )

@@ -92,7 +92,7 @@ def report_command(
         offer: Its terms, or None to withdraw.
         releases: The grants that it has ended.
         count: The table grows to this many numbers.
-        is_new: Whether the added numbers are clean, because no earlier version has consumed their partitions.
+        is_new: Whether no earlier version of Quorate has consumed the added partitions. They then start as clean.
     """
     return [OPCODE, "report", session, offer and list(offer), list(map(list, releases)), count, is_new]
 
@@ -118,7 +118,7 @@ class PartitionsTable:
 
     @property
     def is_unused(self) -> bool:
-        """Whether the ledger leaves this table out of snapshots."""
+        """Whether the table is empty, in which case the ledger leaves it out of snapshots."""
         return not self.state.numbers and not self.state.volunteers
 
     def apply(self, command: list[Any], context: Context) -> None:
@@ -162,7 +162,7 @@ def _release(fields: Any) -> Release:
 
 
 def _rebalanced(numbers: Sequence[Ownership], offers: Mapping[int, Offer], gone: Collection[int]) -> PartitionsState:
-    """Choose a target for each number. A free number is granted to it now, and another owner is asked to leave."""
+    """Choose a target for each number. Grant free numbers now, and ask owners that are not the target to hand over."""
     volunteers = {session: offer for session, offer in offers.items() if session not in gone}
     candidates = [session for session, offer in volunteers.items() if not offer.is_drained] or list(volunteers)
     result = []

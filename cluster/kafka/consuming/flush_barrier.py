@@ -1,13 +1,15 @@
-"""Delays offset commits until the corresponding marks are on disk, for `--sync interval`.
+"""Delays Kafka offset commits until the completion of their tasks is recorded on disk.
 
-A *mark* records a task as finished in the *ledger*, the state that Raft replicates. A caller takes a *ticket*, the
-number of a flush, and commits once that flush is over.
+A finished task is *marked* in the *ledger*, the state that Raft replicates. With `--sync interval`, a mark is
+acknowledged before it is on disk. If the task's offset were committed immediately and all nodes then lost power, the
+mark would be lost, and Kafka would not deliver the task again either.
 
-With `--sync interval`, a mark is acknowledged before it is on disk. If its offset were committed immediately and all
-nodes lost power within the interval, the task would be neither marked nor delivered again. An offset is therefore
-committed only after a flush that started after its record was completed. A flush is a ledger call that returns when its
-entry and all earlier ones are on the disks of a quorum. One flush serves all callers that asked during the previous
-one, so flushes are few under any load.
+An offset is therefore committed only after a *flush* that started after its task had finished. A flush is a ledger call
+that returns when all entries up to its own are on the disks of a quorum.
+
+Flushes are numbered, and run one at a time. A caller that wants to commit takes a *ticket*, the number of the next
+flush, and commits once that flush or a later one has succeeded. All callers that arrive during one flush share the next
+one, so there are few flushes under any load.
 """
 
 from __future__ import annotations
@@ -18,23 +20,26 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 
-LOOK_AGAIN_S = 0.05  # how often a waiting caller restarts a failed flush
+RECHECK_INTERVAL_S = 0.05  # how often a waiting caller checks whether it has to start another flush
 
 
 class FlushBarrier:
     """Tracks the ledger's flushes. Any thread may call these methods.
 
-    `start` starts a flush. Pass None if every mark is on disk before it is acknowledged, so that nothing has to wait.
+    Args:
+        start: The function that starts a flush. Pass None if every mark is on disk before it is acknowledged, so that
+            no caller has to wait.
     """
 
     def __init__(self, start: Callable[[], Future[None]] | None) -> None:
         self._start = start
         self._changed = threading.Condition()
-        self._started = self._succeeded = 0  # the numbers of the latest flushes that did so
+        self._started = 0  # the number of the latest flush that was started
+        self._succeeded = 0  # the number of the latest flush that succeeded
         self._is_running = False
 
     def ticket(self) -> int:
-        """Return the number of the next flush to start, which covers every task completed before this call."""
+        """Return a ticket for all tasks that have finished so far, and start its flush unless another is running."""
         if self._start is None:
             return 0
         with self._changed:
@@ -60,7 +65,7 @@ class FlushBarrier:
                 left_s = deadline - time.monotonic()
                 if left_s <= 0:
                     return False
-                self._changed.wait_for(lambda: ticket <= self._succeeded, min(left_s, LOOK_AGAIN_S))
+                self._changed.wait_for(lambda: ticket <= self._succeeded, min(left_s, RECHECK_INTERVAL_S))
         return True
 
     def _start_flush(self) -> int:

@@ -3,8 +3,7 @@
 `ensure_topics` creates the missing topics, and `repair_topics` corrects the settings of existing ones. Both take the
 wanted settings from `topic_rules.py`. Topics of tasks never expire, so `RecordDeleter` removes their finished records.
 
-In names, "copies" means replicas. Voters are the nodes that vote in Raft; their number determines how many partitions
-the task topic needs.
+The number of partitions of the task topic depends on the number of *voters*, the nodes that vote in Raft.
 """
 
 from __future__ import annotations
@@ -28,16 +27,16 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import partitions_of
 
-COPIES_MAX = 3
+REPLICAS_MAX = 3
 BROKERS_WITHIN_S = 15.0  # how long to wait for more brokers before creating topics
-LEADERS_EVERY_S = 60.0  # how often the partition leaders are looked up
-METADATA_TIMEOUT_S = 0.5  # for that lookup; if it times out, the next deletion covers the skipped one
-METADATA_TIMEOUT_MAX_S = 4.0  # that timeout doubles up to this
+LEADER_LOOKUP_INTERVAL_S = 60.0  # how often `RecordDeleter` looks up the partition leaders
+METADATA_TIMEOUT_S = 0.5  # the initial timeout of a leader lookup; a deletion is skipped if its lookup fails
+METADATA_TIMEOUT_MAX_S = 4.0  # each failed lookup doubles the timeout, up to this limit
 DELETE_TIMEOUT_S = 8.0
 DELETER_IDLE_S = DELETE_TIMEOUT_S + 2.0  # an idle client is closed after this, once its requests have ended
 METADATA_POLL_S = 0.1  # between two polls of the metadata
 TRANSIENT = (*STALE_METADATA, KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
-SEGMENTS = 8  # per topic with a size limit
+SEGMENTS_PER_TOPIC = 8  # a topic with a size limit is divided into this many log segments
 SEGMENT_BYTES_MIN = 1024 * 1024  # Kafka's minimum
 
 _log = logging.getLogger(__name__)
@@ -81,15 +80,17 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
                 )
             else:
                 raise Unavailable(f"topic {topic} cannot be created at {kafka}: {error.str()}")
-    # The controller confirms a topic before a busy broker lists it. If it is never listed, its reader reports that.
+    # A busy broker may list a topic only some time after Kafka's controller has confirmed its creation. A timeout is
+    # ignored here, because the code that reads the topic reports it as missing.
     with contextlib.suppress(Unavailable):
         _await_topics(kafka, missing, timeout_s)
 
 
 def _creation_error(future: Future[Any], timeout_s: float) -> KafkaError | None:
-    """Wait for the creation of a topic. It is no error if another node was faster."""
+    """Wait for the creation of a topic. Return the error, or None if the topic was created or already exists."""
     try:
-        error = future.exception(timeout_s)  # raising it would keep the admin client and its threads in a cycle
+        # `result()` would raise the error, creating a reference cycle that keeps the admin client's threads alive.
+        error = future.exception(timeout_s)
     except TimeoutError:
         return KafkaError(KafkaError._TIMED_OUT, f"no answer within {timeout_s:g} s")
     return None if error is None or error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS else error.args[0]
@@ -100,14 +101,14 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
 
     Kafka lists only running brokers, and a topic that is created while only one is up keeps a single replica forever.
     """
-    named = len(KafkaAccess.of(kafka).addresses.split(","))
+    configured = len(KafkaAccess.of(kafka).addresses.split(","))
     deadline = time.monotonic() + BROKERS_WITHIN_S
-    while count < min(named, COPIES_MAX):
+    while count < min(configured, REPLICAS_MAX):
         if time.monotonic() >= deadline:
             _log.warning(
                 "topics_get_few_copies brokers=%d named=%d: no more brokers are available, so new topics get fewer replicas",
                 count,
-                named,
+                configured,
             )
             break
         time.sleep(METADATA_POLL_S)
@@ -117,13 +118,13 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
 
 
 def new_topic(topic: str, brokers: int, nodes: int) -> NewTopic:
-    """Return the definition of a topic for the given numbers of brokers and voters."""
-    copies = min(COPIES_MAX, max(1, brokers))
+    """Return the definition of a topic for a cluster with `brokers` Kafka brokers and `nodes` voters."""
+    replicas = min(REPLICAS_MAX, max(1, brokers))
     return NewTopic(
         topic,
         num_partitions=partitions_of(topic, nodes),
-        replication_factor=copies,
-        config={**wanted_settings(topic, copies), "message.timestamp.type": "CreateTime"},
+        replication_factor=replicas,
+        config={**wanted_settings(topic, replicas), "message.timestamp.type": "CreateTime"},
     )
 
 
@@ -153,17 +154,18 @@ def repair_topics(
         UnsafeTopics: Kafka rejects a setting without which tasks can be lost.
         Unavailable: Kafka did not answer a request.
     """
-    found = _await_topics(kafka, topics, timeout_s)
-    copies = {topic: copies_of(found[topic]) for topic in (*topics, *if_present) if topic in found}
-    wanted = {topic: settings for topic in copies if (settings := wanted_settings(topic, copies[topic]))}
+    metadata = _await_topics(kafka, topics, timeout_s)
+    replicas = {topic: copies_of(metadata[topic]) for topic in (*topics, *if_present) if topic in metadata}
+    wanted = {topic: settings for topic in replicas if (settings := wanted_settings(topic, replicas[topic]))}
     unapplied = apply_settings(kafka, wanted, dry_run=dry_run, timeout_s=timeout_s)
     require_safety(kafka, unapplied, acks)
     for one in unapplied:
+        # A failure that is not final may go away if the request is repeated.
         if not one.failure.is_final and not is_optional(one.wanted):
             raise Unavailable(f"the settings of topic {one.topic} cannot be applied: {one.failure.why}")
     if not dry_run:
         log_unapplied(kafka, unapplied)
-    return min(copies.values(), default=0)
+    return min(replicas.values(), default=0)
 
 
 def _await_topics(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> dict[str, Any]:
@@ -214,7 +216,7 @@ def set_size_limit(
     If the settings cannot be changed, log the command that changes them.
     """
     # Kafka deletes only whole segments, so one segment is subtracted from the limit.
-    segment_bytes = max(SEGMENT_BYTES_MIN, size_bytes // SEGMENTS)
+    segment_bytes = max(SEGMENT_BYTES_MIN, size_bytes // SEGMENTS_PER_TOPIC)
     wanted = {
         topic: {
             "retention.ms": str(int(kept_s * 1000)),
@@ -247,9 +249,9 @@ class RecordDeleter:
 
     If Kafka rejects a deletion, a later call logs the reason, at most once a minute.
 
-    It deletes only if the client library knows the partition's leader. Otherwise the library looks the leader up, and
-    crashes the process if metadata of another topic arrives meanwhile (seen with librdkafka 2.16.0; see `lag.py`). The
-    library forgets leaders after 15 minutes.
+    A deletion is sent only if librdkafka already knows the partition's leader. Otherwise librdkafka would look the
+    leader up itself, and crash the process if metadata of another topic arrived meanwhile (seen with version 2.16.0;
+    see `lag.py`). Because librdkafka forgets leaders after 15 minutes, `knows_leaders` refreshes them regularly.
     """
 
     def __init__(self, kafka: KafkaAccess | str) -> None:
@@ -304,7 +306,7 @@ class RecordDeleter:
         """Return whether all these partitions have a known leader. Asks Kafka once a minute, or if one is missing."""
         now = time.monotonic()
         if now >= self._refresh_at or not self._with_leader.issuperset(partitions):
-            self._refresh_at = now + LEADERS_EVERY_S
+            self._refresh_at = now + LEADER_LOOKUP_INTERVAL_S
             try:
                 found = self._client().list_topics(timeout=max(0.0, timeout_s)).topics
             except KafkaException:

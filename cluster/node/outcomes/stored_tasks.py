@@ -1,10 +1,8 @@
-"""Finds the records of unfinished tasks in Kafka.
+"""Finds the Kafka records of unfinished tasks by their *keys*, the integers that identify tasks.
 
-The key determines the partition, so that partition of each topic is read first, from its committed offset. The others
-follow as time allows, because partitions may have been added and earlier versions moved records between them.
-
-A key is the integer that identifies a task. An *envelope* is a task's decoded record, and a *span* is a range of
-offsets.
+Kafka cannot look up a record by key, so the search scans each partition's *span*: the offsets from the committed one to
+the end. It starts with the partitions to which the keys are assigned today. It then scans the other partitions as time
+allows, because partitions may have been added since, and earlier versions of Quorate moved records between partitions.
 """
 
 from __future__ import annotations
@@ -25,10 +23,12 @@ from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, e
 from quorate.cluster.values.formats.log_record import decode_logged, is_checkpoint
 from quorate.cluster.values.log.queues import QueueId
 
-FIND_S = 3.0
+SEARCH_MAX_S = 3.0
 
 
 class StoredTask(NamedTuple):
+    """A task's decoded record (`envelope`), and the queue that it belongs to."""
+
     queue: QueueId
     envelope: Envelope
 
@@ -44,11 +44,11 @@ class StoredTasks:
         """Return the records found by key, and whether the search finished in time. Raises `Unavailable`.
 
         Args:
-            wanted: For each key, the number of failed attempts (`Envelope.after`) in the record to look for. An earlier
-                record is returned if there is no other.
-            timeout_s: Deadline in seconds.
+            wanted: Maps each key to the task's number of failed attempts. Every retry is a new record, which stores
+                that number in `Envelope.after`. If the wanted record is not found, an earlier one may be returned.
+            timeout_s: The time limit, which is capped at `SEARCH_MAX_S`.
         """
-        deadline = time.monotonic() + min(timeout_s, FIND_S)
+        deadline = time.monotonic() + min(timeout_s, SEARCH_MAX_S)
         found: dict[int, StoredTask] = {}
         if not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
             return found, False
@@ -61,9 +61,11 @@ class StoredTasks:
         """Add the records to `found`, and return whether the search finished before the deadline."""
         missing = {encode_key(key): key for key in wanted}
         spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
+        partition_counts = Counter(topic for topic, _ in spans)
+        # The partition of each key in each topic. `keys_together` is how many consecutive keys share a partition.
         expected = {
             (topic, partition_of(key, keys_together(topic), count))
-            for topic, count in Counter(topic for topic, _ in spans).items()
+            for topic, count in partition_counts.items()
             for key in missing
         }
         with closing(span_consumer(self._kafka)) as consumer:
