@@ -23,7 +23,7 @@ def report_thread_crashes(failed: Callable[[BaseException], None]) -> None:
 
 
 class WatchedThread:
-    """A thread whose `run` returns when `stopping` is set. `failed` receives any exception that `run` raises."""
+    """A thread whose `run` returns when `stopping` is set. If `run` raises, `failed` is called with the error."""
 
     def __init__(self, name: str, run: Callable[[], None], failed: Callable[[BaseException], None]) -> None:
         self._run, self._failed = run, failed

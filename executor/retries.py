@@ -8,14 +8,17 @@ service have separate limits.
 Retries use exponential backoff with full jitter, so that tasks that failed together do not all return together. The
 delay is between zero and `base_s * 2^(failures - 1)`, and at most `cap_s`.
 
-Three outcomes do not count as failures. One is `RetryLater`, unless a rule in `on` limits it. Another is a call that
-does not match the handler's signature. A deployment may be in progress, so that task waits up to an hour for a node
-with a matching version. The third is the failure of a whole batch, which another task in it may have caused.
+A failure with `Fault.is_final` is never retried. Three other outcomes are retried without counting as failures:
 
-The default policy allows ten attempts in about four minutes on average. At-least-once delivery permits another run
-anyway, and most failures are brief outages of other services. Without retries, handlers would loop and hold a worker
-while they sleep. A bug costs ten short runs before the task moves to the dead-letter queue. Only three worker crashes
-are allowed, because each costs a process. A failure with `Fault.is_final` is never retried.
+- `LATER`: the handler raised `RetryLater`. This counts only if the policy has a rule for it.
+- `MISFIT`: the arguments do not match the handler's signature. A deployment may be in progress, so the task waits up to
+  an hour for a node with a matching version.
+- `SHARED`: the task ran in a batch that failed as a whole, so another task may have been the cause.
+
+Retries are on by default, because most failures are brief outages of other services, and at-least-once delivery permits
+another run anyway. The default policy allows ten attempts in about four minutes on average, so a bug costs ten short
+runs before the task moves to the dead-letter queue. Only three worker crashes are allowed, because each costs a
+process.
 """
 
 from __future__ import annotations
@@ -30,21 +33,21 @@ from quorate.executor.errors import HandlerError, TaskDied, TaskTimedOut, TimeLi
 from quorate.executor.task import Fault, Outcome, Status
 
 ATTEMPTS_MAX = 1_000_000
-AFTER_MAX_S = 366 * 86_400.0
+AFTER_MAX_S = 366 * 86_400.0  # the longest delay before a retry
 RULES_MAX = 50
 NAME_CHARS_MAX = 200
 DEATHS = 3  # attempts that may end in a worker crash, unless the policy has a rule for TaskDied
 OWN = ""  # name of the default rule, which is the policy's own `max_attempts` and delays
-LATER = "executor.errors.RetryLater"
+LATER = "executor.errors.RetryLater"  # name of the rule that counts `RetryLater` requests
 LATER_IMMEDIATE_MAX = 10  # after this many `RetryLater` requests, the minimum delay applies
 LATER_DELAY_MIN_S = 1.0
-# Two names in `Fault.classes` that are not real classes.
+# These two markers appear as the first name in `Fault.classes`, but are not real classes. They are also rule names.
 MISFIT = "executor.errors.WrongArguments"  # the arguments do not match the signature, so the handler was not called
 SHARED = "executor.errors.BatchFailed"  # a whole batch failed; the classes of its error follow
 SHARED_MAX = 2  # after this many failed batches a task runs alone
 FREE_RULES = frozenset({LATER, MISFIT, SHARED})  # attempts under these rules do not count as failures
 
-Named = type[BaseException] | str
+Named = type[BaseException] | str  # an exception class or its name
 
 
 def class_names(kind: type[BaseException]) -> tuple[str, ...]:
@@ -61,10 +64,10 @@ def stored_name(name: str) -> str:
     return name.removeprefix("quorate.")[:NAME_CHARS_MAX]
 
 
-_DIED = class_names(TaskDied)
-# Names of the rules under which a worker crash can be counted.
-CRASH_RULES = frozenset({*_DIED, *(each.rpartition(".")[2] for each in _DIED)})
-_TIMED_OUT = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
+_DIED_CLASSES = class_names(TaskDied)
+# The rules under which a worker crash can be counted: `TaskDied` and its bases, by full name and by bare name.
+CRASH_RULES = frozenset({*_DIED_CLASSES, *(each.rpartition(".")[2] for each in _DIED_CLASSES)})
+_TIMED_OUT_CLASSES = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,7 +160,7 @@ class Retry:
                     return name, self.on[name]
                 if name in self.never:
                     return name, None
-            if each == _DIED[0]:
+            if each == _DIED_CLASSES[0]:  # `TaskDied` has a built-in rule
                 return each, Retry(max_attempts=min(DEATHS, self.max_attempts), base_s=self.base_s, cap_s=self.cap_s)
         return OWN, self
 
@@ -217,7 +220,8 @@ class GiveUp:
     why: str = ""
 
 
-MISFIT_POLICY = Retry(max_attempts=65, base_s=1.0, cap_s=60.0)  # about an hour in total
+# Applies when the arguments do not match the signature. Its delays have no jitter, and add up to about an hour.
+WRONG_ARGUMENTS_POLICY = Retry(max_attempts=65, base_s=1.0, cap_s=60.0)
 
 
 def fault_of(outcome: Outcome) -> Fault:
@@ -232,14 +236,14 @@ def fault_of(outcome: Outcome) -> Fault:
     if outcome.fault is not None and is_shared(outcome.fault):
         return outcome.fault
     if outcome.status is Status.DIED:
-        return Fault(classes=_DIED)
+        return Fault(classes=_DIED_CLASSES)
     if outcome.status is Status.TIMED_OUT:
-        return Fault(classes=_TIMED_OUT)
+        return Fault(classes=_TIMED_OUT_CLASSES)
     return Fault() if outcome.fault is None else outcome.fault
 
 
 def as_shared(outcome: Outcome, count: int) -> Outcome:
-    """Mark a failure as that of a whole batch of `count` tasks."""
+    """Return the outcome with the `SHARED` marker, which says that a whole batch of `count` tasks failed."""
     fault = Fault(classes=(SHARED, *fault_of(outcome).classes))
     return outcome._replace(error=f"a batch of {count} tasks failed: {outcome.error}", fault=fault)
 
@@ -271,9 +275,9 @@ def decide(
     # The arguments do not match the signature. Wait for a matching version, regardless of the handler's policy.
     if MISFIT in fault.classes[:1]:
         count = failures.get(MISFIT, 0) + 1
-        if count >= MISFIT_POLICY.max_attempts:
+        if count >= WRONG_ARGUMENTS_POLICY.max_attempts:
             return GiveUp(why="for an hour, no node had a version of the handler that accepts these arguments")
-        return Again(after_s=ceiling_s(MISFIT_POLICY, count), rule=MISFIT)
+        return Again(after_s=ceiling_s(WRONG_ARGUMENTS_POLICY, count), rule=MISFIT)
     if policy is None:
         return GiveUp(why="" if fault.after_s is None else "the handler has retry=None")
     name, rule = policy.rule(fault.classes)

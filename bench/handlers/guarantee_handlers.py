@@ -4,6 +4,9 @@ A task's effect is a record in a file, with the task's key (its integer ID) and 
 claimed by one node before it runs. If that node dies, another calls the handler's *check*, which returns whether the
 effect has happened, and runs the task again if not. Handlers without a `guarantee` are at-least-once. `lane` declares
 whether a handler's tasks are short or long, and whether they compute or wait.
+
+A check normally waits `settle_s` for a late effect to appear. One that is declared with `is_fencing` is called without
+that wait.
 """
 
 from __future__ import annotations

@@ -130,7 +130,7 @@ class Settings:
             return
         token = self._loading.set(True)
         try:
-            before, found = self._loaded, self._selected(source())
+            before, found = self._loaded, self._settings_in(source())
             vars(self)["_loaded"] = found
             self._notify(before.keys() | found.keys())
             # Mark the source as read, unless it was replaced meanwhile.
@@ -139,7 +139,7 @@ class Settings:
         finally:
             self._loading.reset(token)
 
-    def _selected(self, source: Mapping[str, Any]) -> dict[str, Any]:
+    def _settings_in(self, source: Mapping[str, Any]) -> dict[str, Any]:
         """Return a source's settings. As in Celery, prefixed names win over current names, and those over old ones."""
         names = [name for name in source if not name.startswith("_")]
         old = [name for name in names if name in OLD_NAMES]
@@ -174,6 +174,7 @@ class Settings:
     def _notify(self, names: set[str]) -> None:
         """Warn about the ignored settings among `names`, and report all of them as changed."""
         for name in sorted(names & IGNORED.keys()):
+            # A quorate:// URL, as in `result_backend`, already describes what happens, so it needs no warning.
             if (value := self.known(name)) and not str(value).startswith("quorate://"):
                 self._warn(f"the setting {name} is ignored: {IGNORED[name]}")
         self._changed(names)

@@ -26,7 +26,7 @@ from quorate.cluster.server.call_errors import CHECKS, CallContext, answer, chec
 from quorate.cluster.values.errors import Exhausted, Unavailable
 from quorate.cluster.values.task import Submitted
 
-if TYPE_CHECKING:  # a replacement for the node must work without the node's libraries
+if TYPE_CHECKING:  # the in-memory test cluster uses this module without the node's libraries
     from quorate.cluster.node.api.node_api import NodeApi
 
 WAIT_SLICE_S = 5.0  # long enough to be cheap, short enough that stopping a node is not held up
@@ -34,7 +34,7 @@ WAITS_MAX = 20  # the other threads stay free for submits
 
 
 class Servicer(quorate_pb2_grpc.QuorateServicer):
-    """Serves `api`, a node or a replacement for it.
+    """Serves `api`, which is a node or the in-memory cluster that replaces it in tests.
 
     `submit_port` is a TCP port for cheaper submits, which is advertised in the responses to gRPC submits.
     `await_majority` waits for a Raft quorum, given a timeout.
@@ -56,8 +56,8 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         """Handle a submit that arrived over gRPC or on the submit port."""
         check_count(request.tasks, context)
         tasks = [wire.task_from_message(message) for message in request.tasks]
-        answers = answer(context, lambda: _raise_if_all_exhausted(self._api.submit(tasks, timeout_s=left_s(context))))
-        return wire.submitted_to_message(answers)
+        results = answer(context, lambda: _raise_if_all_exhausted(self._api.submit(tasks, timeout_s=left_s(context))))
+        return wire.submitted_to_message(results)
 
     def Reserve(self, request: pb.ReserveRequest, context: grpc.ServicerContext) -> pb.ReserveResponse:
         """Issue a range of unused keys, which the client assigns to its tasks."""
@@ -90,10 +90,10 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     def Cancel(self, request: pb.CancelRequest, context: grpc.ServicerContext) -> pb.CancelResponse:
         check_count(request.keys, context)
         keys = list(request.keys)
-        answers = answer(
+        results = answer(
             context, lambda: self._api.cancel(keys, is_forced=request.is_forced, timeout_s=left_s(context))
         )
-        return pb.CancelResponse(tasks=[wire.cancellation_to_message(one) for one in answers])
+        return pb.CancelResponse(tasks=[wire.cancellation_to_message(one) for one in results])
 
     def Count(self, request: pb.CountRequest, context: grpc.ServicerContext) -> pb.CountResponse:
         """Count tasks by state, and return the unfinished keys. Both sets of keys are run-length encoded."""
@@ -107,8 +107,8 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     def before_change(self, context: grpc.ServicerContext) -> None:
         """Wait for a quorum, then check that the caller is still connected. Raises `Unavailable`.
 
-        The deadline is not enough: a caller may be interrupted, and a node that was paused counts the deadline from
-        when it read the request.
+        This prevents a change from being made after its caller has given up. The deadline alone cannot do that: the
+        caller may have been interrupted, and a node that was paused starts counting only when it reads the request.
         """
         if self._await_majority is None:
             return
@@ -135,7 +135,8 @@ def _operator_method(name: str, call: OperatorCall) -> Callable[..., Any]:
         if _has_deadline(getattr(type(self._api), call.function)):
             arguments["timeout_s"] = left_s(context)
         function = getattr(self._api, call.function)
-        return answer_of(call, answer(context, lambda: function(**arguments)))
+        result = answer(context, lambda: function(**arguments))
+        return answer_of(call, result)  # the response message
 
     return serve
 

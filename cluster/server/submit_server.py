@@ -37,7 +37,11 @@ _log = logging.getLogger(__name__)
 
 
 class SubmitServer:
-    """Listens at `address`, where port 0 means any free port. If `advertised_port` is 0, it is the bound port."""
+    """Accepts submits at `address`, where port 0 means any free port, and passes them to `submit`.
+
+    Clients are told to connect to `advertised_port`, or to the bound port if that is 0. `guard` has the TLS and token
+    settings.
+    """
 
     def __init__(
         self,
@@ -107,10 +111,11 @@ class SubmitServer:
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             connection.settimeout(HANDSHAKE_S)
-            link = connection
+            link = connection  # the socket to read and write, which with TLS is a wrapper
             if self._guard.context is not None:
+                tls_context = self._guard.context.context()
                 # `wrap_socket` detaches the socket that it is given, and `stop` still needs `connection`.
-                link = self._guard.context.context().wrap_socket(connection.dup(), server_side=True)
+                link = tls_context.wrap_socket(connection.dup(), server_side=True)
             with link:
                 if self._handshake(link):
                     link.settimeout(IDLE_TIMEOUT_S)
@@ -135,7 +140,7 @@ class SubmitServer:
         """Answer requests until the client disconnects or the server stops."""
         reader = FrameReader()
         while (frame := _receive(link, reader)) is not None and self._listener is not None:
-            call = _Call(timeout_s=frame.after_ms / 1000)
+            call = _Call(timeout_s=frame.after_ms / 1000)  # in a request, this field is the timeout
             try:
                 request = pb.SubmitRequest.FromString(frame.message)
                 answer = Frame(OK, 0, self._submit(request, call).SerializeToString())

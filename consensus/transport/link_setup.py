@@ -4,8 +4,9 @@ A *link* is a connection between two Raft nodes that has completed the handshake
 TLS, the dialing node sends a hello, the other answers with a welcome or a refusal, and the first confirms. If both dial
 simultaneously, the node with the greater ID (its `host:port`) refuses the other's hello as *crossed*.
 
-Unidentified connections are cheap, because their number, frame size and duration (2 s) are limited. Where possible, a
-refused peer is sent the reason, so that both nodes log the same message. The logging is rate-limited.
+An incoming connection is *unidentified* until it becomes a link. To bound the resources that such connections use,
+their number, frame size and duration (2 s) are limited. Where possible, a refused peer is sent the reason, so that both
+nodes log the same message. The logging is rate-limited.
 """
 
 from __future__ import annotations
@@ -86,7 +87,7 @@ class LinkSetup:
             _log.warning("link_trouble peer=%s reason=%s: %s", who, reason.value, detail)
 
     def require(self, protocol: int) -> None:
-        """Refuse peers that do not speak this protocol, including those whose handshake is in progress."""
+        """Refuse peers that do not speak this protocol version, including those whose handshake is in progress."""
         self._own = replace(self._own, protocol_min=protocol)
         for connection in [other for other in self._welcomed.values() if other.protocol < protocol]:
             self._close(connection)
@@ -231,6 +232,7 @@ class LinkSetup:
             detail = f"node {self._own.node} already has the maximum of {LINKS_MAX} peer connections"
             return Refusal(reason=Reason.TOO_MANY, detail=detail)
         if peer in self.dialer.open:
+            # Yield to the peer: abort this node's own attempt, and schedule a redial in case the peer's fails.
             self.dialer.end(peer)
             self.dialer.lost(peer, self._now)
         if peer in self._welcomed:
@@ -251,7 +253,7 @@ class LinkSetup:
             self.log_problem(who or connection.who, refusal.reason, refusal.detail)
         cipher = connection.stream.cipher
         if connection.is_outgoing or (cipher is not None and not cipher.is_ready):
-            self._abandon(connection, "")
+            self._abandon(connection, detail="")
             return
         try:
             self._send(connection, refusal)
@@ -269,7 +271,7 @@ class LinkSetup:
         """End an outgoing connection that the peer has refused."""
         if refusal.reason is not Reason.CROSSED:
             self.log_problem(connection.peer, refusal.reason, f"{connection.peer} refuses this node: {refusal.detail}")
-        self._abandon(connection, "")
+        self._abandon(connection, detail="")
 
     def _on_plaintext_peer(self, connection: Connection, data: bytes) -> None:
         """Handle a peer that does not use TLS although this node does. Only a refusal is accepted from such a peer."""
@@ -288,7 +290,7 @@ class LinkSetup:
     def _on_socket_error(self, connection: Connection, error: OSError) -> None:
         if isinstance(error, ssl.SSLError):
             self.log_problem(connection.who, Reason.CERTIFICATE, tls_trouble(error, connection.who))
-            self._abandon(connection, "")
+            self._abandon(connection, detail="")
         else:
             self._abandon(connection, error.strerror or str(error))
 
@@ -312,7 +314,10 @@ class LinkSetup:
         self._close(next(other for other in self._unidentified if other.host == busiest))
 
     def _abandon(self, connection: Connection, detail: str) -> None:
-        """Close a connection that did not become a link. `detail` is logged if the connection was outgoing."""
+        """Close a connection that did not become a link.
+
+        For an outgoing connection, `detail` is logged unless it is empty, and the dialer schedules another attempt.
+        """
         if connection.is_outgoing:
             self.dialer.failed(connection, detail, self._now)
         else:

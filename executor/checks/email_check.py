@@ -24,7 +24,7 @@ from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
 from quorate.executor.task import Answer, CheckResult
 
-SETTLE_S = 120.0  # from acceptance to visibility; a busy or greylisting server can take minutes
+SETTLE_S = 120.0  # time for a sent message to reach the mailbox; a busy or greylisting server can take minutes
 TIMEOUT_S = 20.0
 HITS_MAX = 20  # search results to inspect; a task's attempts send far fewer messages
 _DOMAIN = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?\Z")

@@ -1,8 +1,8 @@
 """Converts the arguments of a task to the types in its handler's annotations.
 
 An argument is converted if the caller passed a dataclass or a pydantic model in it, or if the handler is declared with
-`convert=True`. Any other argument arrives as it was sent, whatever its annotation says. An annotation is evaluated when
-its first argument needs it, so other annotations may use names that exist only for type checkers.
+`convert=True`. Any other argument arrives as it was sent, whatever its annotation says. An annotation is evaluated only
+when it is needed, so the other annotations may use names that exist only for type checkers.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _NAMED = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 class ParameterTypes:
     """The annotations of one handler.
 
-    A handler's check, which reports whether a task's effect has happened, receives the same arguments. It therefore
-    uses the annotations of its handler (`registered.checked`).
+    A handler can have a *check*, a function that reports whether a task's effect has happened. A check receives the
+    same arguments as its handler, so it uses the handler's annotations. `registered.checked` is that handler.
     """
 
     def __init__(self, registered: RegisteredHandler) -> None:

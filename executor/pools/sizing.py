@@ -1,16 +1,22 @@
 """Sizes the pools for I/O-bound tasks every 500 ms, with a reason for each change.
 
-A *pool* is a group of worker processes (*runners*) of one type, and a *slot* is the capacity to run one task. The
-pool's *width* is the number that is adapted here. Its tasks wait in two queues (*lanes*), for short and long tasks, or
-in the node's backlog *outside* the executor.
+A *pool* is a group of worker processes (*runners*) of one type, and a *slot* is the capacity to run one task. Tasks
+wait for a slot in one of two queues (*lanes*), for short and for long tasks. More tasks may wait in the node's backlog,
+which the executor has not received yet. `pool.outside` describes that backlog.
 
-A thread pool changes its number of threads per process. An I/O process pool changes its number of processes, which is
-capped lower because each costs memory.
+The *width* of a thread pool is its number of threads per process. The width of an I/O process pool is its number of
+processes, which is capped lower because each costs memory. While tasks wait for slots, the width grows by the first of
+these rules that applies:
 
-The first estimate is Goetz's formula, 0.75 x (1 + blocked / cpu) per core. The GIL limits each process to one core. A
-pool grows by a tenth while tasks wait, all slots are busy and the core is not saturated, or by one if no task could
-start for half a second. It shrinks every 5 s once more than half of it has been idle for 30 s. A pool of threads or
-event loops gets another process when its processes have saturated their cores for 30 s.
+1. It rises to the result of Goetz's formula, 0.75 x (1 + blocked time / CPU time) per core. Because of the GIL, one
+   process counts as one core.
+2. It grows by a tenth if the wait is significant and the CPU is not saturated.
+3. It grows by one if no task could start for half a second, unless threads already wait too long for the GIL.
+
+Once more than half of the slots have been idle for 30 s, the width shrinks every 5 s.
+
+Separately, a pool of threads or event loops gains a process when its processes have saturated their cores for 30 s, and
+loses one when their CPU use has been low for as long.
 """
 
 from __future__ import annotations
@@ -27,21 +33,21 @@ THREADS_MIN = 4
 THREADS_MAX = 256
 IO_PROCESSES_MAX = 64
 SLOTS_MAX = 1_024  # a runner tracks its running tasks in a shared table with this many rows
-GOETZ_SHARE = 0.75
+GOETZ_UTILIZATION = 0.75  # the CPU use that the formula aims for
 GOETZ_TASKS = 20  # minimum number of tasks for an estimate
-# Fewer tasks suffice if their total run time is long enough.
-GOETZ_LONG_TASKS, GOETZ_WORK_S = 4, 2.0
-WAIT_S_MIN = 0.05
-STARVED_S = 0.5
-PROBE_S_MAX = 0.005  # if threads wait longer than this for the GIL, adding more makes it worse
-IDLE_S = 30.0
+GOETZ_LONG_TASKS = 4  # this many suffice if together they ran for `GOETZ_WORK_S`
+GOETZ_WORK_S = 2.0
+WAIT_S_MIN = 0.05  # a wait is significant if it exceeds both this and a tenth of the mean run time
+STARVED_S = 0.5  # a lane is starved if none of its tasks could start for this long
+GIL_WAIT_S_MAX = 0.005  # if threads wait longer than this for the GIL, adding more makes it worse
+IDLE_S = 30.0  # how long more than half of the slots must be idle before the pool shrinks
 SHRINK_EVERY_S = 5.0
-CORE_SHARE_MAX = 0.9  # a process that uses this much of a core has saturated it
-CORE_SHARE_LOW = 0.3  # below this, a process is removed
-CORE_S = 30.0  # how long either must last before the number of processes changes
-# With a backlog outside, a pool counts as full at this utilization, because some slots are always between tasks.
-FULL_SHARE = 0.75
-WINDOW_KEEP = 0.95  # decay factor of the sums per tick, for a half-life of 7 s
+CPU_USE_HIGH = 0.9  # a process that uses this much of a core has saturated it
+CPU_USE_LOW = 0.3  # below this, a process is removed
+CPU_USE_SUSTAINED_S = 30.0  # how long CPU use must stay high or low before the number of processes changes
+# If the node has a backlog, a pool counts as full at this utilization, because some slots are always between tasks.
+FULL_UTILIZATION = 0.75
+DECAY_PER_TICK = 0.95  # gives the sums over recent runs a half-life of 7 s
 
 
 class Sizing:
@@ -55,19 +61,18 @@ class Sizing:
             pool.form, pool.slots_per_runner
         )
         self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
-        self.probe_s = 0.0  # latest GIL delay that a runner reported in its heartbeat
+        self.probe_s = 0.0  # how long threads wait for the GIL, according to the latest heartbeat of a runner
         # Decaying sums over recent runs: their number, CPU time and blocked time.
         self._tasks = 0.0
         self._cpu_s = 0.0
         self._blocked_s = 0.0
         self._cpu_tick_s = 0.0  # CPU time since the last tick
-        self._core_share = 0.0  # CPU use per available core, averaged over about 5 s
-        # The times of the last tick and the last shrink, and since when slots are idle and CPU use is high or low.
-        self._ticked_s: float | None = None
-        self._idle_since_s: float | None = None
-        self._shrunk_s = 0.0
-        self._full_since_s: float | None = None
-        self._low_since_s: float | None = None
+        self._cpu_use = 0.0  # CPU use per available core, averaged over about 5 s
+        self._ticked_s: float | None = None  # time of the last tick
+        self._idle_since_s: float | None = None  # since when more than half of the slots have been idle
+        self._shrunk_s = 0.0  # when the width was last reduced
+        self._full_since_s: float | None = None  # since when CPU use has been high
+        self._low_since_s: float | None = None  # since when CPU use has been low
 
     def measured(self, samples: Sequence[Sample], count: int) -> None:
         """Record `count` finished runs, extrapolating from the `samples` that were measured."""
@@ -99,7 +104,7 @@ class Sizing:
         if self._tasks < (GOETZ_LONG_TASKS if is_enough else GOETZ_TASKS):
             return None
         cores = self._cores if self._is_process_pool else 1
-        wanted = math.ceil(GOETZ_SHARE * cores * (1 + self._blocked_s / max(self._cpu_s, 1e-9)))
+        wanted = math.ceil(GOETZ_UTILIZATION * cores * (1 + self._blocked_s / max(self._cpu_s, 1e-9)))
         return min(max(wanted, THREADS_MIN), self.width_max)
 
     def tick(self, now: float) -> list[tuple[str, str]]:
@@ -108,15 +113,15 @@ class Sizing:
         self._ticked_s = now
         if elapsed_s > 0:
             share = self._cpu_tick_s / elapsed_s / (self._cores if self._is_process_pool else self._pool.processes)
-            self._core_share += min(1.0, elapsed_s / 5.0) * (share - self._core_share)
+            self._cpu_use += min(1.0, elapsed_s / 5.0) * (share - self._cpu_use)
             self._cpu_tick_s = 0.0
         changes = [] if self._is_process_pool else self._adjust_processes(now)
         if self._pool.form is not Form.LOOP:
             changes += self._adjust_width(now)
         self.bound()
-        self._tasks *= WINDOW_KEEP
-        self._cpu_s *= WINDOW_KEEP
-        self._blocked_s *= WINDOW_KEEP
+        self._tasks *= DECAY_PER_TICK
+        self._cpu_s *= DECAY_PER_TICK
+        self._blocked_s *= DECAY_PER_TICK
         return changes
 
     def bound(self) -> None:
@@ -133,8 +138,8 @@ class Sizing:
     def fit(self) -> list[Instruction]:
         """Resize the runners and return the instructions for that.
 
-        The first runner also gets the pool's temporary slots: `spares`, which make up for tasks that turned out to be
-        long, and those `lent` by tasks that wait for other tasks.
+        The first runner also gets the pool's temporary slots. `spares` are added while long tasks occupy slots that are
+        reserved for short ones. `lent` slots belong to tasks that are only waiting for other tasks.
         """
         instructions: list[Instruction] = []
         if self._is_process_pool:
@@ -173,7 +178,7 @@ class Sizing:
         return []
 
     def _waiting_lane(self) -> Lane | None:
-        """Return the lane whose tasks wait for slots, inside or outside the executor."""
+        """Return the lane whose tasks wait for slots, either in the executor or in the node's backlog."""
         pool = self._pool
         short, long = pool.lanes[Lane.IO_SHORT], pool.lanes[Lane.IO_LONG]
         if pool.free <= 0 and short.runnable:
@@ -182,7 +187,11 @@ class Sizing:
             return Lane.IO_LONG
         for lane in (Lane.IO_SHORT, Lane.IO_LONG):
             free = min(pool.free, pool.long_slots - pool.running_long) if lane.is_long else pool.free
-            if lane in pool.outside and free < pool.outside[lane].runnable and free <= (1 - FULL_SHARE) * pool.slots:
+            if (
+                lane in pool.outside
+                and free < pool.outside[lane].runnable
+                and free <= (1 - FULL_UTILIZATION) * pool.slots
+            ):
                 return lane
         return None
 
@@ -200,17 +209,17 @@ class Sizing:
             ]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
-        outside_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0
-        # The worst of: the median wait, the time since a task last started, and the time to clear the backlog outside.
-        wait_s = max(queue.median_wait_s, now - queue.taken_s, outside_s)
-        if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._core_share < CORE_SHARE_MAX:
+        backlog_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0  # time to clear it
+        since_last_start_s = now - queue.taken_s
+        wait_s = max(queue.median_wait_s, since_last_start_s, backlog_s)
+        if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._cpu_use < CPU_USE_HIGH:
             why = (
                 f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._unit} are busy, and CPU use is "
-                f"{self._core_share:.0%} per core"
+                f"{self._cpu_use:.0%} per core"
             )
             return [self._set_width(min(self.width_max, width + max(1, width // 10)), why)]
-        if now - queue.taken_s > STARVED_S and self.probe_s < PROBE_S_MAX:
-            return [self._set_width(width + 1, f"no {lane} task could start for {now - queue.taken_s:.1f} s")]
+        if since_last_start_s > STARVED_S and self.probe_s < GIL_WAIT_S_MAX:
+            return [self._set_width(width + 1, f"no {lane} task could start for {since_last_start_s:.1f} s")]
         return []
 
     @property
@@ -229,16 +238,16 @@ class Sizing:
 
     def _adjust_processes(self, now: float) -> list[tuple[str, str]]:
         """Add or remove a process of a thread or event loop pool, according to its CPU use."""
-        pool, share = self._pool, self._core_share
-        self._full_since_s = _since(self._full_since_s, share >= CORE_SHARE_MAX, now)
-        self._low_since_s = _since(self._low_since_s, share < CORE_SHARE_LOW and pool.processes > 1, now)
+        pool, share = self._pool, self._cpu_use
+        self._full_since_s = _since(self._full_since_s, share >= CPU_USE_HIGH, now)
+        self._low_since_s = _since(self._low_since_s, share < CPU_USE_LOW and pool.processes > 1, now)
         before, why = pool.processes, ""
-        if self._full_since_s is not None and now - self._full_since_s >= CORE_S and before < self._cores:
+        if self._full_since_s is not None and now - self._full_since_s >= CPU_USE_SUSTAINED_S and before < self._cores:
             pool.processes += 1
-            why = f"each process used {share:.0%} of a core for {CORE_S:.0f} s"
-        elif self._low_since_s is not None and now - self._low_since_s >= CORE_S:
+            why = f"each process used {share:.0%} of a core for {CPU_USE_SUSTAINED_S:.0f} s"
+        elif self._low_since_s is not None and now - self._low_since_s >= CPU_USE_SUSTAINED_S:
             pool.processes -= 1
-            why = f"each process used {share:.0%} of a core for {CORE_S:.0f} s"
+            why = f"each process used {share:.0%} of a core for {CPU_USE_SUSTAINED_S:.0f} s"
         if pool.processes == before:
             return []
         self._full_since_s = self._low_since_s = None

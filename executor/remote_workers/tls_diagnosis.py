@@ -1,7 +1,7 @@
 """Explains why a TLS connection between a worker and a node fails.
 
-gRPC aborts the process if a certificate lacks its key, so the files are validated here first. It reports a failed
-handshake only as a closed socket, so the handshake is repeated with the `ssl` module to find the reason.
+gRPC aborts the process if a certificate lacks its key, so the files are validated here first. gRPC also reports a
+failed handshake only as a closed socket, so the handshake is repeated with the `ssl` module to find the reason.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> s
         raise ExecutorError("a worker certificate also requires the cluster's ca.crt, which is used to verify the node")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.set_alpn_protocols(["h2"])
-    what = f"cannot load the CA certificate {ca}"
+    failure = f"cannot load the CA certificate {ca}"
     try:
         if ca is None:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         else:
             context.load_verify_locations(ca)
         if certificate is not None:
-            what = f"cannot load the certificate {certificate} with the private key {key}"
+            failure = f"cannot load the certificate {certificate} with the private key {key}"
             context.load_cert_chain(certificate, key, lambda: "")  # an empty password prevents a prompt
     except ssl.SSLError:
-        raise ExecutorError(f"{what}: expected PEM format without a password") from None
+        raise ExecutorError(f"{failure}: expected PEM format without a password") from None
     except OSError as error:
-        raise ExecutorError(f"{what}: {error.strerror}") from None
+        raise ExecutorError(f"{failure}: {error.strerror}") from None
     return context
 
 

@@ -1,5 +1,9 @@
 """Converts between the gRPC messages that a node and a remote worker exchange (`workers.proto`) and Python values.
 
+In the protobuf names, *terms* are declared options (`HandlerTerms`, `RetryTerms`), and an *end* is the result of one
+run (`TaskEnd`). The `read_` functions convert from protobuf. `handler_terms`, `run_message` and `end_message` convert
+to it.
+
 Input from a worker is untrusted. Oversized values are truncated or rejected, and invalid ones raise `HandlerError` or
 fail only their own task. Results are converted to the messages of a local worker process (`runners/messages.py`).
 
@@ -79,7 +83,6 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         raise HandlerError(
             f"handler {name!r}: names that start with {CHECK_OF!r} are reserved for checks; choose another name"
         )
-    check = terms.check
     return Handler(
         name=name,
         version=terms.version or "1",
@@ -90,18 +93,20 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         max_rate=terms.max_rate or None,
         finishes_when_cancelled=terms.finishes_when_cancelled,
         is_async=True,  # the node only waits for the task, however the worker runs it
-        check=CheckTerms(
-            when=parse_check_when(name, check.when or "recovery"),
-            is_fencing=check.is_fencing,
-            settle_s=check.settle_s,
-            timeout_s=check.timeout_s or CHECK_TIMEOUT_S,
-            is_async=True,
-        )
-        if terms.HasField("check")
-        else None,
+        check=_read_check(name, terms.check) if terms.HasField("check") else None,
         parameters=terms.parameters[:TEXT_CHARS_MAX] if terms.HasField("parameters") else None,
         module=terms.module[:NAME_CHARS_MAX],
         retry=_read_retry(terms.retry) if terms.HasField("retry") else Retry(),
+    )
+
+
+def _read_check(handler_name: str, check: pb.CheckOfHandler) -> CheckTerms:
+    return CheckTerms(
+        when=parse_check_when(handler_name, check.when or "recovery"),
+        is_fencing=check.is_fencing,
+        settle_s=check.settle_s,
+        timeout_s=check.timeout_s or CHECK_TIMEOUT_S,
+        is_async=True,
     )
 
 
@@ -135,17 +140,19 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
         finishes_when_cancelled=handler.finishes_when_cancelled,
         parameters=handler.parameters,
         module=handler.module,
-        check=None
-        if check is None
-        else pb.CheckOfHandler(
-            when=check.when, is_fencing=check.is_fencing, settle_s=check.settle_s, timeout_s=check.timeout_s
-        ),
+        check=None if check is None else _check_message(check),
         retry=pb.RetryTerms(
             max_attempts=retry.max_attempts,
             base_s=retry.base_s,
             cap_s=retry.cap_s,
             rules=[_retry_rule(name, rule) for name, rule in retry.on.items()] + never,
         ),
+    )
+
+
+def _check_message(check: CheckTerms) -> pb.CheckOfHandler:
+    return pb.CheckOfHandler(
+        when=check.when, is_fencing=check.is_fencing, settle_s=check.settle_s, timeout_s=check.timeout_s
     )
 
 
@@ -164,7 +171,8 @@ def run_message(
 ) -> pb.ToWorker:
     """Build a batch of tasks numbered from `first`.
 
-    `heartbeat_arrived_s` is the Unix time of the worker's last heartbeat, from which expiry times are counted.
+    `heartbeat_arrived_s` is the Unix time at which the worker's last heartbeat arrived. Expiry times are sent relative
+    to that heartbeat, so the clocks of the node and the worker need not agree.
     """
     message = pb.ToWorker()
     add = message.run.tasks.add
@@ -218,19 +226,20 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
         status, error = (Status.FAILED.value, f"the worker reported an unknown task status: {end.status}")
     elif status == Status.FAILED.value:
         error = error or "the worker gave no reason"
-        has_time = end.HasField("retry_after_s") and 0.0 <= end.retry_after_s < math.inf
-        after_s = end.retry_after_s if has_time else None
+        has_valid_delay = end.HasField("retry_after_s") and 0.0 <= end.retry_after_s < math.inf
+        after_s = end.retry_after_s if has_valid_delay else None
         is_final = end.is_final
         arguments = end.next_arguments if end.HasField("next_arguments") else None
         if len(end.next_arguments) > PAYLOAD_BYTES_MAX:
             is_final, arguments = True, None
             error = f"the arguments for the next attempt exceed {PAYLOAD_BYTES_MAX} bytes: {error}"
+        classes = [name[:200] for name in end.error_classes[:CLASSES_MAX]]
         # The fields of a `Fault`, which the retry policy reads.
-        fault = [[name[:200] for name in end.error_classes[:CLASSES_MAX]], after_s, is_final, arguments]
+        fault = [classes, after_s, is_final, arguments]
     sample: list[object] | None = None
     if 0.0 < wall_s < 1e9 and 0.0 <= cpu_s < 1e9:  # excludes unmeasured runs, NaN and absurd values
-        # The fields of a `Sample`: wall, CPU and blocked time, four values that remote workers do not report, and
-        # `exact`.
+        # The fields of a `Sample`: wall, CPU and blocked time, then zeros for what remote workers do not measure.
+        # The last field says that other tasks in the same process may have affected the measurements.
         sample = [wall_s, cpu_s, max(0.0, wall_s - cpu_s), 0.0, 0.0, 0, 0.0, False]
     return [
         end.number,
@@ -247,7 +256,8 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
 def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
     """Group rows into the messages of a worker process: plain successes, recalled tasks, and all other results.
 
-    `recalled` holds the numbers of the tasks that the node has asked the worker to give back.
+    `recalled` holds the numbers of the tasks that the node has asked the worker to give back. A worker also
+    returns a task unstarted if its lease is not held, and such a row counts among the other results.
     """
     done: list[object] = []
     samples: list[object] = []

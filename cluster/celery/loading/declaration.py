@@ -70,12 +70,12 @@ def declare(task: Task, find: Callable[[], Task]) -> None:
     options = handler_options(task, task.app.conf.known)
     for warning in options.warnings:
         warn_once(warning)
-    task.may_repeat = options.keywords["guarantee"] == "at-least-once"
-    handler(**options.keywords)(_entry(task, find))
+    task.may_repeat = options.keywords["guarantee"] == "at-least-once"  # whether a second attempt is allowed
+    handler(**options.keywords)(_handler_function(task, find))
     note_function(task, task.name, None)  # lets `Client.submit` accept the task object
 
 
-def _entry(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:
+def _handler_function(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:
     """Return the function that a worker calls. `context` is positional-only, as a task may use that name too."""
 
     def entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:

@@ -3,6 +3,10 @@
 A chaos run injects faults into a cluster under load, and checkers then search its `History` for broken guarantees. An
 *effect* is what a task wrote outside the cluster. In all records, `key` is the task's integer ID.
 Times are wall-clock seconds, which all processes on the machine share.
+
+Two parts of the workload use a database. A *transfer* is an exactly-once task that moves money between two accounts,
+so a lost or repeated effect shows in the balances. An *order* is a database transaction that submits a task through the
+transactional outbox, and then commits or rolls back.
 """
 
 from __future__ import annotations
@@ -23,8 +27,8 @@ class TaskType(enum.Enum):
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
     AT_MOST_ONCE = "at-most-once"
-    # Exactly-once, and long enough for another node to take it over while it runs. Its check for an earlier effect
-    # cannot block the older attempt.
+    # Exactly-once, and long enough for another node to take it over while it runs. Nothing outside the cluster prevents
+    # a second effect, so the cluster itself must keep the two attempts from overlapping.
     SLOW = "slow"
     UNIQUE = "unique"  # submitted with an idempotency key
     DELAYED = "delayed"
@@ -33,7 +37,7 @@ class TaskType(enum.Enum):
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
     SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the others pass these tasks to it
     ORDER_KEY = "sequenced"  # with one of a few order keys; tasks that share one run in submit order
-    OUTBOX = "ordered"  # submitted through the outbox, in a database transaction
+    OUTBOX = "ordered"  # submitted through the outbox by an order; unrelated to order keys
     SCHEDULED = "scheduled"  # created by a schedule, one per firing
     USER_HANDLER = "yours"  # the user's own handler
 
@@ -110,8 +114,8 @@ class InjectedFault:
 class OffsetSample:
     """The tasks that Kafka would deliver again after a crash, read between `began_s` and `ended_s`.
 
-    `open_keys` are the keys that neither a committed offset nor a checkpoint (a stored list of a partition's unfinished
-    tasks) had passed.
+    `open_keys` are the keys of those tasks. They lie at or above their partition's committed offset, and no checkpoint
+    (a stored list of a partition's unfinished tasks) shows them as finished.
     """
 
     began_s: float
@@ -130,14 +134,15 @@ class History:
         accepts_submits: Whether the last submit was answered in time.
         refused: The error message, if a valid submit was refused.
         recovery_timeout_s: The time allowed for recovery after the last fault.
-        explained: The cluster's explanations for some unfinished tasks.
+        explained: The cluster's explanation of why a task is unfinished, by key, for a limited number of tasks.
         started_s: When fault injection could start.
-        user_effect_counts: The effect count of the user's handler by submit number, or None without `--witness`.
+        user_effect_counts: The number of effects of the user's handler, by submit number. None unless the `--witness`
+            option says where to read those effects.
         user_guarantee: The guarantee of the user's handler.
         fired: The schedule's number of firings according to the cluster, or None if it could not be read.
         cancelled: The keys that the cluster reported as cancelled before they started.
-        committed, rolled_back: The numbers of the orders (transactions with an outbox task), by their outcome.
-        in_outbox: When each relayed order's task entered and left the outbox.
+        committed, rolled_back: The numbers of the orders that were committed, and of those that were rolled back.
+        in_outbox: By order number, when its task was written to the outbox and when it was relayed to the cluster.
         limit: The concurrency limit of the limited tasks.
         leaks: Descriptions of leaked resources.
         offset_samples: The samples of which tasks a crash would have redelivered, oldest first.

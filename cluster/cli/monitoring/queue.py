@@ -134,11 +134,12 @@ def _age(since_ms: int) -> str:
 
 def _format_arguments(task: UnfinishedView) -> str:
     """Format the arguments as in a call, such as `1, to="a"`."""
-    found = decoded_arguments(task.arguments)
-    if not isinstance(found, dict):
-        return found or "(too large to list)"
-    named = [("", value) for value in found["args"]] + [(f"{name}=", value) for name, value in found["kwargs"].items()]
-    text = ", ".join(name + json.dumps(value, default=str, ensure_ascii=False) for name, value in named)
+    decoded = decoded_arguments(task.arguments)
+    if not isinstance(decoded, dict):
+        return decoded or "(too large to list)"
+    prefixed = [("", value) for value in decoded["args"]]
+    prefixed += [(f"{name}=", value) for name, value in decoded["kwargs"].items()]
+    text = ", ".join(prefix + json.dumps(value, default=str, ensure_ascii=False) for prefix, value in prefixed)
     return text if len(text) <= ARGUMENTS_CHARACTERS_MAX else f"{text[:ARGUMENTS_CHARACTERS_MAX]}..."
 
 

@@ -23,7 +23,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import ChangeView, LimitsView
 
 HISTORY_SHOWN = 20
-WorkArgument = Annotated[
+HandlerOrLaneArgument = Annotated[
     str,
     typer.Argument(
         metavar="handler:NAME|lane:NAME",
@@ -103,7 +103,9 @@ def clear(
 
 
 @with_client
-def pause(client: Client, subject: WorkArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
+def pause(
+    client: Client, subject: HandlerOrLaneArgument, who: WhoOption = None, json_output: JsonOption = False
+) -> None:
     """Pause a handler or lane.
 
     Running tasks finish. New tasks are still accepted, and wait until `quorate resume`.
@@ -114,7 +116,9 @@ def pause(client: Client, subject: WorkArgument, who: WhoOption = None, json_out
 
 
 @with_client
-def resume(client: Client, subject: WorkArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
+def resume(
+    client: Client, subject: HandlerOrLaneArgument, who: WhoOption = None, json_output: JsonOption = False
+) -> None:
     """Resume a paused handler or lane."""
     view = client.resume(subject, who=who)
     _print_result(view, f"{subject} is resumed", json_output)
@@ -123,7 +127,7 @@ def resume(client: Client, subject: WorkArgument, who: WhoOption = None, json_ou
 @with_client
 def purge(
     client: Client,
-    subject: WorkArgument,
+    subject: HandlerOrLaneArgument,
     yes: YesOption = False,
     who: WhoOption = None,
     json_output: JsonOption = False,

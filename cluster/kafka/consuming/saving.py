@@ -4,14 +4,17 @@ Tasks finish out of order, so the committed offset can stay far behind. A *check
 from reading everything after that offset. It lists the offsets that are unfinished below some `position`, and is
 written to the partition itself, in several records called *pieces*.
 
-Progress is saved in three steps:
+The node periodically reports a `Progress`: the oldest unfinished offset, and sometimes a new checkpoint. Each report is
+saved in three steps:
 
-1. It waits for a *flush*, which puts the finished tasks on disk in the *ledger*, the state that Raft replicates. A
-   *ticket* is the number of the flush to wait for (`flush_barrier.py`).
-2. Its offset is committed, and its checkpoint is written.
-3. When the *scan*, this node's own reading of the partition, has seen all pieces, another commit stores a *pointer* to
-   the checkpoint in its metadata. The producer's acknowledgment is not enough for that, because the log may have been
-   truncated between the records that the checkpoint describes and the checkpoint itself.
+1. Wait until the outcomes of the finished tasks are on disk in the Raft log. Writing them there is called a *flush*.
+   Flushes are numbered, and a report's *ticket* is the number of the flush that it waits for (`flush_barrier.py`).
+2. Commit the offset, and write the checkpoint.
+3. Wait until this node's own consumer (the *scan*) has read all pieces back. Then commit again, with a `Pointer` to the
+   checkpoint in the commit's metadata.
+
+Step 3 cannot rely on the producer's acknowledgment. Kafka may have truncated the log just before the checkpoint was
+written, and the checkpoint would then describe records that no longer exist.
 """
 
 from __future__ import annotations
@@ -50,6 +53,8 @@ class _UnseenCheckpoint:
 class SavedProgress:
     """The progress of one partition while this node owns it. Any thread may call these methods.
 
+    `opening` is the state of the partition in Kafka when this node took it over.
+
     Attributes:
         leader_epoch: The highest Kafka leader epoch that the scan has verified. It is committed with the offset.
         committed: The offset that Kafka has confirmed, if any.
@@ -61,16 +66,17 @@ class SavedProgress:
         self.committed: int | None = None
         self._awaiting_flush: list[tuple[int, Progress]] = []  # with their tickets; at most two
         self._unseen_checkpoints: dict[int, _UnseenCheckpoint] = {}
-        # The offset and metadata of the last commit that was sent, and of that commit once Kafka has confirmed it.
+        # `_sent` is the (offset, metadata) of the last commit. `_confirmed` gets that value when Kafka confirms it.
         self._sent: tuple[int, str] | None = None
         self._confirmed: tuple[int, str] | None = None
         self._sent_at = 0.0
         self._handover_deadline = math.inf  # set when the last progress before a change of owner arrives
 
     def add(self, progress: Progress, ticket: int, now: float) -> None:
-        """Queue progress until the ledger's flush with the number `ticket` has succeeded."""
+        """Queue progress until the flush with the number `ticket` has succeeded."""
         with self._lock:
-            # Replace only the second entry. The first keeps its ticket, so steady progress cannot postpone it forever.
+            # Newer progress replaces the second entry, but never the first. If the first kept getting later tickets, a
+            # steady stream of progress would never be saved.
             if len(self._awaiting_flush) == 2:
                 replaced = self._awaiting_flush.pop()[1]
                 progress = progress._replace(checkpoint=progress.checkpoint or replaced.checkpoint)
@@ -79,10 +85,15 @@ class SavedProgress:
                 self._handover_deadline = now + HANDOVER_WITHIN_S
 
     def take_flushed(self, flushes: FlushBarrier) -> list[bytes]:
-        """Accept the progress whose flush is over, and return the checkpoint records to write. For one thread."""
+        """Make the flushed progress ready to commit, and return the checkpoint records that the caller must write.
+
+        Unlike the other methods, this one must not be called by two threads concurrently.
+        """
         values: list[bytes] = []
-        while (first := self._first_awaiting_flush()) is not None and flushes.is_over(first[0]):
-            _, progress = first
+        while (first := self._first_awaiting_flush()) is not None:
+            ticket, progress = first
+            if not flushes.is_over(ticket):
+                break
             offset, checkpoint, checkpoint_id = progress.offset, progress.checkpoint, secrets.randbits(63)
             is_useful = checkpoint is not None and checkpoint.position > offset
             if checkpoint is not None and is_useful:
@@ -114,7 +125,8 @@ class SavedProgress:
         """Return the commit to send now, if any."""
         with self._lock:
             desired = self._desired_commit()
-            if desired == self._sent and now < self._sent_at + (REFRESH_S if desired == self._confirmed else REPEAT_S):
+            resend_after_s = REFRESH_S if desired == self._confirmed else REPEAT_S
+            if desired == self._sent and now < self._sent_at + resend_after_s:
                 return None
             if self._sent != self._confirmed and now < self._sent_at + REPEAT_S:
                 return None  # one commit at a time
@@ -156,8 +168,9 @@ class SavedProgress:
             pending.offsets.setdefault(piece.number, offset)
             if len(pending.offsets) == piece.total:
                 self._pointer = Pointer(piece.id, pending.position, min(pending.offsets.values()), offset + 1)
-                for older in list(self._unseen_checkpoints)[: list(self._unseen_checkpoints).index(piece.id) + 1]:
-                    del self._unseen_checkpoints[older]
+                oldest_first = list(self._unseen_checkpoints)
+                for checkpoint_id in oldest_first[: oldest_first.index(piece.id) + 1]:
+                    del self._unseen_checkpoints[checkpoint_id]
 
     def _desired_commit(self) -> tuple[int, str]:
         """Return the offset and metadata to commit. The checkpoint is named only while it is ahead of the offset.

@@ -3,8 +3,9 @@
 A *source* is a place from which handlers are loaded: Python modules, a plugin, a jar, a C library or an HTTP service.
 The executor, which manages the worker processes, does the loading.
 
-Disabled sources are recorded in the replicated limits, so they stay disabled on every node and across restarts. If a
-plugin changes while it is disabled, the new version is loaded when it is enabled again.
+The names of disabled sources are replicated through Raft, along with the operator's limits and pauses, so a source
+stays disabled on every node and across restarts. If a plugin changes while it is disabled, the new version is loaded
+when it is enabled again.
 """
 
 from __future__ import annotations
@@ -44,15 +45,18 @@ def sources_of(settings: NodeSettings) -> list[Source]:
 
 
 class NodeHandlers:
-    """The node's handler sources. One thread calls `set_disabled`; any thread may call the other methods."""
+    """The node's handler sources. One thread calls `set_disabled`; any thread may call the other methods.
+
+    `failed` is called with the exception if the thread that watches the plugin directory crashes.
+    """
 
     def __init__(self, settings: NodeSettings, executor: Executor, *, failed: Callable[[BaseException], None]) -> None:
         self._name, self._settings, self._executor = settings.name, settings, executor
         self._guarantee = Guarantee(settings.guarantee)
         self._lock = threading.Lock()
-        self._disabled: dict[str, Source] = {}  # the version to load when each is enabled again
-        self._reloaded: dict[str, Source] = {}  # the latest reload of each source, which may have been rejected
-        self._disabled_names: frozenset[str] = frozenset()
+        self._disabled_names: frozenset[str] = frozenset()  # may include sources that this node does not have
+        self._disabled_sources: dict[str, Source] = {}  # the version to load when each is enabled again
+        self._last_reloads: dict[str, Source] = {}  # the latest reload of each source, which may have been rejected
         self._plugins: PluginDirectory | None = None
         if settings.plugins is not None:
             self._plugins = PluginDirectory(
@@ -95,6 +99,7 @@ class NodeHandlers:
             settings.bound(settings.workers_listen),
             access,
             insecure=settings.insecure,
+            # Reject a worker if one of its handlers cannot provide the guarantee that applies to it.
             admit=partial(Handler.promises, default=self._guarantee),
         )
 
@@ -108,16 +113,20 @@ class NodeHandlers:
             self._plugins.stop()
 
     def load(self, source: Source) -> None:
-        """Load a source, or keep it for later if it is disabled. A `trial` version can be rolled back."""
+        """Load a source, or keep it for later if it is disabled.
+
+        Unless the `no_rollback` setting is on, a new version is loaded on trial: the executor returns to the previous
+        version if the first runs of the new one fail.
+        """
         with self._lock:
             if source.name in self._disabled_names:
-                self._disabled[source.name] = source
+                self._disabled_sources[source.name] = source
             else:
                 self._executor.load(source, trial=not self._settings.no_rollback)
 
     def _unload(self, name: str) -> None:
         with self._lock:
-            self._disabled.pop(name, None)
+            self._disabled_sources.pop(name, None)
             self._executor.unload(name)
 
     def set_disabled(self, names: frozenset[str]) -> None:
@@ -128,10 +137,10 @@ class NodeHandlers:
             known = {each.source.name: each for each in self._executor.sources()}
             for name in names - self._disabled_names:
                 if name in known:
-                    self._disabled[name] = known[name].source
+                    self._disabled_sources[name] = known[name].source
                     self._executor.unload(name)
             for name in self._disabled_names - names:
-                source = self._disabled.pop(name, None)
+                source = self._disabled_sources.pop(name, None)
                 if source is not None:
                     self._executor.load(source)
             self._disabled_names = names
@@ -157,12 +166,17 @@ class NodeHandlers:
         return self.view()
 
     def _next_version(self, current: Source) -> Source:
-        """Return a version that no reload has used. The executor would ignore a repeat of one that is still loading."""
+        """Return the source with a version that no earlier reload has used, such as `1.4+2` after `1.4+1`.
+
+        The count continues from the last reload, which may still be loading, because the executor would ignore a
+        second request for that version. It continues from `current` if the source was replaced, as a plugin can be.
+        """
         with self._lock:
-            last = self._reloaded.get(current.name, current)
-            is_same_source = replace(last, version=current.version) == current  # a plugin may have been replaced
-            self._reloaded[current.name] = version = (last if is_same_source else current).again()
-            return version
+            last_reload = self._last_reloads.get(current.name, current)
+            differs_only_in_version = replace(last_reload, version=current.version) == current
+            latest = last_reload if differs_only_in_version else current
+            self._last_reloads[current.name] = next_version = latest.again()
+            return next_version
 
     def view(self) -> HandlersView:
         """Describe the loaded and disabled sources, and the plugins that were refused."""
@@ -182,7 +196,7 @@ class NodeHandlers:
         ]
         disabled = [
             SourceView(name=name, kind=source.kind.value, version=source.version, state="disabled")
-            for name, source in tuple(self._disabled.items())
+            for name, source in tuple(self._disabled_sources.items())
         ]
         refused: Mapping[str, str] = {} if self._plugins is None else dict(self._plugins.refused)
         not_loaded = [

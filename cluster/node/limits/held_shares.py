@@ -1,8 +1,9 @@
 """Tracks the shares of cluster-wide limits that this node holds, and requests changes to them.
 
 A cluster-wide limit, such as 100 concurrent tasks of a handler, is divided among the nodes. Each node requests its
-`Share` from the *ledger*, the state that Raft replicates (`KeyService`). A share has the amount that the node holds and
-the amount that it wants. The ledger ensures that the held amounts never add up to more than the limit.
+`Share` from the *ledger*, the state that Raft replicates, through the ledger's client, `KeyService`. A share has the
+amount that the node holds and the amount that it wants. The ledger ensures that the held amounts never add up to more
+than the limit. Each limit is identified by its *subject*, such as `rate:send_mail`, which the ledger calls its `name`.
 
 Only one request is outstanding at a time, so that a late request cannot take effect after its successor. If a request
 fails, its result must be found out (*resolved*) before the next one is sent.
@@ -24,7 +25,7 @@ from quorate.cluster.engine.load.fair_shares import ShareRequest
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Share, ShareRow
 
 REQUEST_TIMEOUT_S = 2.0
-LEASE_LEFT_S = 3.0  # with less of the lease left, other nodes may soon get these shares
+LEASE_REMAINING_MIN_S = 3.0  # with less of the lease left, other nodes may soon get these shares
 NO_SHARE = Share(0, 0)
 
 _log = logging.getLogger(__name__)
@@ -38,7 +39,7 @@ class _PendingRequest(NamedTuple):
 
 
 class HeldShares:
-    """The shares that belong to `session`, by subject, such as `rate:NAME`. Not thread-safe."""
+    """The shares that belong to `session`, by subject. Not thread-safe."""
 
     def __init__(self, keys: KeyService) -> None:
         self._keys = keys
@@ -49,17 +50,24 @@ class HeldShares:
         self._is_new_session = False
 
     def is_leased(self) -> bool:
-        """Return whether enough of the lease is left to start tasks under these shares. A new session resets them."""
+        """Return whether enough of the lease is left to start tasks under these shares.
+
+        This also detects that the node has a new session. In that case it updates `session` and discards the shares of
+        the previous one.
+        """
         session, until_s = self._keys.lease()
         if session != (previous := self.session):
             self.session, self._shares, self._is_new_session = session, {}, True
             if previous:  # the caller must stop using the former session's shares, even if `resolve` keeps failing
                 return False
-        return bool(session) and until_s - time.monotonic() >= LEASE_LEFT_S
+        return bool(session) and until_s - time.monotonic() >= LEASE_REMAINING_MIN_S
 
     def resolve(self) -> bool:
-        """Try to resolve the outstanding request, and return whether there is none left."""
-        self._resolve_pending()
+        """Try to get the result of the outstanding request, and return whether the next request may be sent.
+
+        In a new session, this also reads the shares that the session starts with.
+        """
+        self._fetch_pending_result()
         if self._pending is None and self._is_new_session:
             self._is_new_session = False
             # The last request may have been applied in the new session.
@@ -82,26 +90,28 @@ class HeldShares:
 
     def others(self, subject: str) -> Mapping[int, Share]:
         """Return the other nodes' shares of a limit, by session."""
-        return {one: share for one, share in self._keys.shares(subject).items() if one != self.session}
+        return {session: share for session, share in self._keys.shares(subject).items() if session != self.session}
 
     def request(self, totals: Mapping[str, int], requests: Mapping[str, ShareRequest]) -> bool:
-        """Request the shares that differ from the ledger's, and return whether there were any."""
+        """Request the shares that differ from the ledger's, and return whether there were any.
+
+        Both arguments are by subject. `totals` has the cluster-wide limits, and `requests` this node's desired shares.
+        """
         rows = []
-        for subject, one in requests.items():
+        for subject, desired in requests.items():
             current = self.own_share(subject)
-            if current != (one.hold, one.wanted):
-                rows.append(ShareRow(subject, totals[subject], one.hold, one.wanted))
+            if current != (desired.hold, desired.wanted):
+                rows.append(ShareRow(subject, totals[subject], desired.hold, desired.wanted))
                 # A reduction counts immediately, but an increase only once the ledger has granted it.
-                self._shares[subject] = Share(min(current.held, one.hold), one.wanted)
+                self._shares[subject] = Share(min(current.held, desired.hold), desired.wanted)
         if rows:
             self._last_rows = rows
-            self._pending = _PendingRequest(
-                rows, partial(_granted_shares, rows, partial(self._keys.share, rows, timeout_s=REQUEST_TIMEOUT_S))
-            )
-            self._resolve_pending()
+            send = partial(self._keys.share, rows, timeout_s=REQUEST_TIMEOUT_S)
+            self._pending = _PendingRequest(rows, partial(_granted_shares, rows, send))
+            self._fetch_pending_result()
         return bool(rows)
 
-    def _resolve_pending(self) -> None:
+    def _fetch_pending_result(self) -> None:
         """Try to get the result of the pending request. On an error, choose how the next try will get it."""
         if self._pending is None:
             return
@@ -109,11 +119,12 @@ class HeldShares:
         try:
             shares = fetch()
         except OutcomeUnknown as error:
-            # The request may have been applied. Repeating it under its call ID returns its result.
-            repeat = partial(self._keys.repeat, error.call_id, timeout_s=REQUEST_TIMEOUT_S) if error.call_id else None
-            self._pending = _PendingRequest(
-                rows, self._read_shares if repeat is None else partial(_granted_shares, rows, repeat)
-            )
+            if error.call_id:
+                # The request may have been applied. Repeating it under its call ID returns its result.
+                repeat = partial(self._keys.repeat, error.call_id, timeout_s=REQUEST_TIMEOUT_S)
+                self._pending = _PendingRequest(rows, partial(_granted_shares, rows, repeat))
+            else:
+                self._pending = _PendingRequest(rows, self._read_shares)
         except ConsensusError as error:
             _log.debug("totals_not_shared why=%s", error)
             self._pending = _PendingRequest(rows, self._read_shares)
@@ -123,7 +134,10 @@ class HeldShares:
             self._shares = {name: share for name, share in self._shares.items() if share != NO_SHARE}
 
     def _read_shares(self) -> list[Share]:
-        """Read the shares after a request was refused or forgotten by the ledger. Neither can take effect later."""
+        """Read the shares from the ledger, after a request that was refused or can no longer be repeated.
+
+        Such a request cannot take effect later. The barrier brings this node's copy of the ledger up to date.
+        """
         assert self._pending is not None
         try:
             self._keys.barrier(timeout_s=REQUEST_TIMEOUT_S)
@@ -133,4 +147,5 @@ class HeldShares:
 
 
 def _granted_shares(rows: Sequence[ShareRow], fetch: Callable[[], list[int]]) -> list[Share]:
+    """Call `fetch` for the amounts that the ledger granted, and pair each with the amount that its row wanted."""
     return [Share(held, row.wanted) for row, held in zip(rows, fetch(), strict=True)]

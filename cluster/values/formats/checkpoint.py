@@ -29,9 +29,10 @@ PIECE_BYTES = 500_000
 
 
 class OpenOffsets(NamedTuple):
-    """The unfinished tasks of one queue, that is, with the same handler, priority and so on.
+    """The offsets of the unfinished ("open") tasks of one queue.
 
-    `since_ms` is the wall-clock time since which the oldest has waited, and `record_bytes` is their mean size.
+    A queue groups the tasks that share a handler, priority and other options. `since_ms` is the wall-clock time since
+    which the oldest has waited, and `record_bytes` is their mean size.
     """
 
     queue: QueueId

@@ -1,12 +1,16 @@
 """Buffers task results and sends them to the node. Any thread can add or send them.
 
-The lists are only appended to and removed from at the front. Each of these operations is atomic under the GIL, so
-adding needs no lock. A sample is added before its task's number and sent no later, so the node can always match the
-two. Likewise, a task is reported as abandoned before it is reported as stopped.
+This code runs in a worker process, where a task is identified by its `number`. Most tasks succeed without a result or
+output, and only their numbers are sent. Any other outcome is sent as a *result row*, the list `[number, status, result,
+error, traceback, sample, output, fault]`. A `Sample` holds the measurements of one run, and a `Fault` holds the
+properties of a failure that determine whether the task is retried.
 
-A task is identified by its `number`. A `Sample` holds the measurements of one run. A *result row* is the list `[number,
-status, result, error, traceback, sample, output, fault]`. An *interrupt* is the exception for a timeout or
-cancellation, and a task that ignores it is *abandoned*.
+On a timeout or cancellation, an exception called an *interrupt* is raised in the task. A task that keeps running is
+*abandoned*: its outcome is reported immediately, and it is reported again, as *stopped*, if its code ever ends.
+
+Adding a result needs no lock. The buffers are lists that grow at the end and shrink at the front, and each of these
+operations is atomic under the GIL. The node relies on two rules of order: a task's sample arrives no later than its
+number, and a task is reported as abandoned before it is reported as stopped.
 """
 
 from __future__ import annotations
@@ -31,12 +35,14 @@ from quorate.executor.worker_process.reporting.failure_reports import FailureRep
 
 FLUSH_BYTES = 1_000_000  # callers flush when `held_bytes` exceeds this
 FRAME_RESULT_BYTES = 4_000_000  # result and output bytes per frame, far below the frame size limit
-ENTRY_BYTES = 20_000  # rough bound on the error, traceback and output of one entry
+ROW_TEXT_BYTES = 20_000  # rough bound on the error, traceback and output of one result row
 ABANDON_S = 5.0  # a task that is still running this long after its interrupt is abandoned
 
 
 class ResultSender:
     """The results that have not been sent yet.
+
+    `data` is the socket to the node. `failures` is notified of every failed run.
 
     Attributes:
         done: The numbers of tasks that succeeded without a result or output.
@@ -54,7 +60,7 @@ class ResultSender:
         self.abandoned: list[list[Any]] = []
         self.stopped: list[int] = []
         self.held_bytes = 0
-        self._data, self.failures = data, failures
+        self._socket, self.failures = data, failures
         self._lock = threading.Lock()
         self._pid = os.getpid()
 
@@ -80,7 +86,7 @@ class ResultSender:
         """Report that the task's handler returned `value`."""
         if value is None and output is None:
             if sample is not None:
-                self.samples.append([number, *sample])
+                self.samples.append([number, *sample])  # before the number, because another thread may be sending
             self.done.append(number)
             return
         try:
@@ -156,17 +162,21 @@ class ResultSender:
         if stopped:
             frames += encode_frame(["stopped", stopped])
         if frames:
-            self._data.sendall(frames)
+            self._socket.sendall(frames)
 
     def _send_rows(self, kind: str, rows: list[list[Any]], frames: bytes) -> bytes:
-        """Send all `rows`, preceded by `frames`. Return `frames` if there were no rows, and otherwise empty bytes."""
+        """Send and remove all `rows`, as messages of type `kind`, and return the bytes that are still unsent.
+
+        `frames` are earlier frames, which share a system call with the first rows. If there are no rows, nothing is
+        sent and `frames` is returned.
+        """
         while rows:
             part, size_bytes = [], 0
             while rows and size_bytes < FRAME_RESULT_BYTES:
                 row = rows.pop(0)
                 part.append(row)
                 result = row[2]
-                size_bytes += len(result or b"") + ENTRY_BYTES
-            self._data.sendall(frames + encode_frame([kind, part]))
+                size_bytes += len(result or b"") + ROW_TEXT_BYTES
+            self._socket.sendall(frames + encode_frame([kind, part]))
             frames = b""
         return frames
