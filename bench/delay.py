@@ -8,7 +8,8 @@ status of two of them is queried.
 
 A delay tier is a Kafka topic in which every record waits for the same length of time. Lateness is measured for both
 values of `when_due`: a due task runs ahead of the queued tasks (`RUN`), or joins the end of the queue (`REQUEUE`).
-Figures that end in `_1e6` are measured with the million tasks waiting.
+Figures that end in `_1e6` are measured with the million tasks waiting. Among them, `restart_fires_s` is the time
+until the restarted node has run a delayed task, and `status_s` and `status_again_s` time the two status queries.
 """
 
 from __future__ import annotations
@@ -74,6 +75,7 @@ def lateness(client: Client, file: Path, count: int, when_due: WhenDue, *, ahead
     """Return the sorted lateness in ms of `count` tasks that become due at a steady rate, starting in `ahead_s`."""
     first_ms = int((time.time() + ahead_s) * 1000)
     dues_ms = [first_ms + number * 1000 // DUE_PER_S for number in range(count)]
+    # The handler "note_due" records its due time and its start time in `file`.
     tasks = [replace(new_task("note_due", (due_ms, str(file)), when_due=when_due), at_ms=due_ms) for due_ms in dues_ms]
     require_stored(client.submit_tasks(tasks))
     if time.time() * 1000 > first_ms:
@@ -92,8 +94,9 @@ def lateness(client: Client, file: Path, count: int, when_due: WhenDue, *, ahead
 def measure_waiting_tasks(count: int, running: RunningCluster, directory: Path, values: Values) -> None:
     """Measure the memory, restart time and status queries of a node with `count` tasks delayed by an hour."""
     task = new_task("note_due", (0, str(directory / "far")), delay_s=LONG_DELAY_S)
-    first = running.client.submit_tasks([task] * TASKS_PER_CALL)  # puts the memory for submitting into the baseline
-    require_stored(first)
+    # Submit one batch first, so that the baseline includes the memory that submitting itself needs.
+    first_batch = running.client.submit_tasks([task] * TASKS_PER_CALL)
+    require_stored(first_batch)
     before = settled_rss_bytes(running)
     began = time.monotonic()
     for _ in range(count // TASKS_PER_CALL):
@@ -108,7 +111,7 @@ def measure_waiting_tasks(count: int, running: RunningCluster, directory: Path, 
     running.client.submit("note_due", 0, str(directory / "after"), delay_s=0.001).wait(STARTED_WITHIN_S)
     values["restart_fires_s_1e6"].append(time.monotonic() - began)
     values["rss_bytes_restarted_1e6"].append(settled_rss_bytes(running))
-    for name, answer in (("status_s_1e6", first[-1]), ("status_again_s_1e6", first[0])):
+    for name, answer in (("status_s_1e6", first_batch[-1]), ("status_again_s_1e6", first_batch[0])):
         began = time.monotonic()
         while running.client.status(answer.key).state is not TaskState.DELAYED:
             pass  # the node has not finished scanning the delayed tasks

@@ -71,8 +71,8 @@ class ClaimAnswer:
 
     Attributes:
         kind: Whether the caller may run the key; see `ClaimKind`.
-        attempt: The caller's attempt number if `kind` is in `TAKEN`, the latest attempt for `HELD` and `STALE`, and 0
-            for `EXECUTED`.
+        attempt: The caller's attempt number if it got the claim (`kind` is in `TAKEN`), the latest attempt for `HELD`
+            and `STALE`, and 0 for `EXECUTED`.
         session: The session that owns that attempt, or 0 for `EXECUTED`.
     """
 
@@ -148,7 +148,7 @@ class Operation(Generic[Answer]):
     alone: bool = False  # needs a log entry of its own, as a membership change does
     urgent: bool = False  # flush the entry before acknowledging it, in any sync mode
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
-    opcode: int = 0  # set for commands that version 0.1 lacks, which are refused until all members support them
+    opcode: int = 0  # set only if version 0.1 lacks the command, to refuse it until all members support it
 
 
 def barrier() -> Operation[None]:
@@ -380,7 +380,7 @@ def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, values_per_key: int) ->
 
 
 def _encode_key_pairs(pairs: Sequence[Pair]) -> list[int]:
-    """Validate pairs and encode them in key order as `[first key, number, gap, number, ...]`."""
+    """Validate pairs and encode them in key order as `[first key, attempt, gap to the next key, attempt, ...]`."""
     try:
         encoded = list(pairs[0]) if len(pairs) == 1 else encode_pairs(pairs)
     except ValueError as error:

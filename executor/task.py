@@ -193,7 +193,7 @@ class Sample(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """The properties of a failure that determine whether the task is retried. See `decide`.
+    """The properties of a failure that determine whether the task is retried. See `retries.decide`.
 
     Attributes:
         classes: Names of the exception's class and its base classes, most specific first.
@@ -214,7 +214,8 @@ class Answer(Enum):
     Attributes:
         DONE: The effect happened, so the task succeeds without another run.
         NOT_DONE: The effect did not happen, so the task can run.
-        UNKNOWN: The check cannot tell. It is called again later, and the task is in doubt if the answer stays unknown.
+        UNKNOWN: The check cannot tell. It is called again later. If the answer stays unknown, the task is *in doubt*
+            until an operator decides.
     """
 
     DONE = "done"
@@ -331,8 +332,8 @@ class Limits:
     Where a value is `None` or a name is absent, the executor uses its default or adapts to its measurements.
 
     Attributes:
-        workers: Maximum number of processes that run long tasks concurrently. The reserve for short tasks is
-            additional.
+        workers: Maximum number of processes that run long tasks concurrently. The processes that are reserved
+            for short tasks do not count toward it.
         io_threads_max: Concurrency limit for blocking I/O tasks.
         loop_tasks_max: Concurrency limit for tasks in event loops.
         handlers: Concurrency limits by handler name.

@@ -94,8 +94,8 @@ def run(
         HandlerError: The handler returned unfinished work, such as a list of coroutines, or a batch handler did not
             return one result.
     """
-    found = _registered(function)
-    call = HandlerCall(found, found.declaration.name)
+    registration = _registered(function)
+    call = HandlerCall(registration, registration.declaration.name)
     reports: list[Progress] = []
     context = Context(
         key=key,
@@ -152,7 +152,7 @@ def check(
         function: The handler whose check is called.
         *args: The task's positional arguments.
         key: Value of `context.key`.
-        attempt: Value of `context.attempt`.
+        attempt: Value of `context.attempt`. The default is 2, as after a crash during the first attempt.
         kind: Value of `context.kind`.
         timeout_s: Time limit in seconds. Defaults to the handler's `check_timeout_s`.
         **kwargs: The task's keyword arguments.
@@ -164,11 +164,11 @@ def check(
         HandlerError: The handler has no check.
         PayloadError: The arguments cannot be encoded.
     """
-    found = check_as_handler(_registered(function))
-    if found is None:
+    registration = check_as_handler(_registered(function))
+    if registration is None:
         name = getattr(function, "__name__", function)
         raise HandlerError(f"handler {name!r} has no check; add one with @handler(check=...)")
-    call = HandlerCall(found, found.declaration.name)
+    call = HandlerCall(registration, registration.declaration.name)
     context = Context(key=key, attempt=attempt, handler=call.handler, kind=kind)
     try:
         positional, named = call.arguments(encode_arguments(args, kwargs), lambda: context)

@@ -16,7 +16,7 @@ from itertools import chain, pairwise
 from typing import Any
 
 PERCENTILES = (50, 99)
-END_WITHIN_S = 30.0
+END_WITHIN_S = 30.0  # how long to wait for calls that are still in flight
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +32,7 @@ class CallResults:
     def of(
         cls, elapsed_s: float, response_times: Iterable[float], latencies_s: Iterable[float], failed: int
     ) -> CallResults:
-        """Build the result. `response_times` are the times of the responses, in any order."""
+        """Build the result. `response_times` are the timestamps at which responses arrived, in any order."""
         gaps = (later - earlier for earlier, later in pairwise(sorted(response_times)))
         return cls(
             elapsed_s=elapsed_s,
@@ -60,13 +60,13 @@ def percentile(ordered: list[float], percent: float) -> float:
 def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> CallResults:
     """Repeat `call` in each of `threads` threads for `seconds`, at least once. An exception counts as a failure."""
     # Each thread has its own response times, latencies and failure count, so no lock is needed.
-    ends = [array("d") for _ in range(threads)]
+    response_times = [array("d") for _ in range(threads)]
     latencies = [array("d") for _ in range(threads)]
     failed = [0] * threads
     start = threading.Barrier(threads + 1)
 
     def run(number: int) -> None:
-        own_ends, own_latencies = ends[number], latencies[number]
+        own_response_times, own_latencies = response_times[number], latencies[number]
         start.wait()
         now = time.perf_counter()
         until = now + seconds
@@ -79,7 +79,7 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
                 now = time.perf_counter()
             else:
                 now = time.perf_counter()
-                own_ends.append(now)
+                own_response_times.append(now)
                 own_latencies.append(now - began)
             if now >= until:
                 return
@@ -94,7 +94,7 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
     for caller in callers:
         caller.join(seconds + END_WITHIN_S)
     elapsed_s = time.perf_counter() - began
-    return CallResults.of(elapsed_s, chain(*ends), chain(*latencies), sum(failed))
+    return CallResults.of(elapsed_s, chain(*response_times), chain(*latencies), sum(failed))
 
 
 def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) -> CallResults:

@@ -35,8 +35,8 @@ DEFAULTS = NodeSettings(listen="localhost:1", kafka="localhost:1", data_dir=Path
 def load_user_settings(file: Path) -> tuple[NodeSettings, list[str]]:
     """Return the settings to use from `file`, and the names of the ignored ones. Raises `SettingsError`."""
     known = [setting for setting in fields(NodeSettings) if "help" in setting.metadata]  # those that users can set
-    switches = {setting.name for setting in known if isinstance(setting.default, bool)}
-    values = read_settings(file, {setting.name for setting in known}, switches)
+    boolean_names = {setting.name for setting in known if isinstance(setting.default, bool)}
+    values = read_settings(file, {setting.name for setting in known}, boolean_names)
     used: dict[str, Any] = {}
     for name in values.keys() & USED_SETTINGS:
         try:

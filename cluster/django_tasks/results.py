@@ -39,7 +39,7 @@ def secrets() -> list[bytes]:
 
 
 def moment(at_ms: int) -> datetime | None:
-    """Return a time in the form of `timezone.now()`, which is naive unless `USE_TZ` is set, or None for 0."""
+    """Convert Unix milliseconds to a datetime, or 0 to None. As with `timezone.now()`, it is naive without `USE_TZ`."""
     if not at_ms:
         return None
     aware = _EPOCH + timedelta(milliseconds=at_ms)
@@ -112,7 +112,8 @@ def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any
 def _returned(client: Client, key: int) -> Run:
     """Return the run that a successful task stored as its result.
 
-    It has only defaults if an exactly-once task was interrupted, and then completed because its effect was found.
+    An interrupted exactly-once task may have been completed without another run, because its effect had already
+    happened. It has stored no result, so all fields of the `Run` have their defaults.
     """
     try:
         return from_dict(Run, client.result(key))

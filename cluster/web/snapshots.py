@@ -36,6 +36,7 @@ def cluster(nodes: Sequence[NodeResponse[NodeView]], backlog: Sequence[BacklogVi
     return {
         "members": [_member(response) for response in nodes],
         "backlog": [asdict(entry) for entry in backlog],
+        # Each node reports the count for the whole cluster, so the highest is the most recent.
         "executed": max((response.value.executed for response in nodes if response.value is not None), default=0),
     }
 
@@ -117,7 +118,8 @@ def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
 def _workers(view: LanesView) -> list[Json]:
     """Group a node's worker processes (`runners`) by type and state, because there may be hundreds.
 
-    `form` is how a worker runs tasks: "process", "threads" or "loop". `is_long` says whether it runs long tasks.
+    `form` is how a worker runs tasks: "process", "io-process", "threads" or "loop". `is_long` says whether it runs
+    long tasks.
     """
     groups: dict[tuple[str, bool, str], list[RunnerView]] = {}
     for runner in view.runners:
@@ -187,7 +189,7 @@ def handlers(
             {
                 **_handler_totals(runs_by_handler.get(name, ())),
                 "handler": name,
-                "is_there": name in declared,
+                "is_there": name in declared,  # whether any node has the handler
                 "paused": name in paused,
                 "limit": concurrency_limits.get(name),
                 "labels": labels_by_handler.get(name, ()),

@@ -18,7 +18,7 @@ from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.sharded_bitmap import from_ranges
 from quorate.consensus.ledger.table import Context, Table
 
-NODE, PROPOSER = "memory", 1
+NODE, PROPOSER = "memory", 1  # placeholders for the node that owns the session and proposes every command
 
 Answer = TypeVar("Answer", covariant=True)
 
@@ -50,8 +50,9 @@ class SingleLedger:
         self._sessions, self._blocks, self._executed = machine.sessions, machine.blocks, machine.executed
         self._bindings, self._claims = machine.bindings, machine.claims
         self._blocks.next_key = first_key
-        hosted: list[Table] = [machine.claims, machine.marks, *tables]
-        self._by_opcode = {opcode: table for table in hosted for opcode in table.opcodes}
+        command_tables: list[Table] = [machine.claims, machine.marks, *tables]
+        self._by_opcode = {opcode: table for table in command_tables for opcode in table.opcodes}
+        # Open the only session, by applying a log entry as a real node would.
         opening = [Opcode.OPEN_SESSION, NODE, machine.sessions.next_nonce(NODE)]
         entry = Entry(proposer=PROPOSER, seq=1, answered_below=0, time_ms=0, commands=[opening])
         answers = machine.apply(encode_entry(entry), term=1).answers

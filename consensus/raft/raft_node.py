@@ -1,9 +1,16 @@
 """One Raft node without threads: assembles its components and defines the order of a tick.
 
-In each tick, pysyncobj (`library`) campaigns if the leader is silent, advances the commit index, applies entries, takes
-proposals and finally calls `receive`. By then, new entries have been appended and sent. `receive` flushes them, sends
-the acknowledgments, handles incoming messages and flushes again. The next tick counts the acknowledgments. An entry is
-therefore on disk before this node acknowledges it or counts itself toward the quorum (B1, I5).
+A *tick* is one iteration of the event loop of pysyncobj, the Raft library (`library`). The library calls back into
+`RaftNode` for most steps. In each tick, the node:
+
+1. Starts an election campaign if the leader has been silent.
+2. Advances the commit index if it is the leader, by counting the acknowledgments that earlier ticks received.
+3. Applies committed entries (`apply_committed`).
+4. Appends proposed commands to the log and sends them to the followers, if it is the leader (`take_proposals`).
+5. Flushes the log, handles incoming messages, and flushes again (`receive`).
+
+A follower sends its acknowledgments only after a flush, and a leader flushes new entries before the next tick counts
+them. An entry is therefore on disk before this node acknowledges it or counts itself toward the quorum (B1, I5).
 
 IDs such as B1 refer to docs/develop/consensus.md.
 """
@@ -34,7 +41,7 @@ APPLY_ENTRIES_MAX = 512  # per tick, so that a long backlog does not delay heart
 
 
 class RaftNode:
-    """A Raft node. `start` is the snapshot from which `machine` was loaded.
+    """A Raft node. `start` is the snapshot from which the state machine `machine` was loaded, if any.
 
     One thread calls all methods. Other threads may call `library.leader` and `library.connected`.
     """
@@ -48,13 +55,13 @@ class RaftNode:
         start: Snapshot | None = None,
         sync: SyncMode = SyncMode.ALWAYS,
     ) -> None:
-        align(storage.journal, start)
-        groups = group_log(storage.journal, storage.founders, start)
-        library = Library(environment, groups.current, storage.journal, self)
+        align(storage.journal, start)  # makes the journal, which stores the Raft log, consistent with the snapshot
+        memberships = group_log(storage.journal, storage.founders, start)  # the history of membership changes
+        library = Library(environment, memberships.current, storage.journal, self)
         if start is not None:
             library.restored(start.head.index)
         interval_s = environment.config.sync_interval_s if sync is SyncMode.INTERVAL else 0.0
-        log = DurableLog(environment, library, storage, groups, interval_s)
+        log = DurableLog(environment, library, storage, memberships, interval_s)
         replication = Replication(
             storage.journal,
             storage.snapshots,
@@ -78,7 +85,7 @@ class RaftNode:
         # Called before each wait, to wake the threads whose calls have been answered. It may shorten the wait.
         self.before_wait: Callable[[float], float] = lambda wait_s: wait_s
 
-    # -- for the `Replica` that drives this node
+    # -- methods for the `Replica` that drives this node
 
     def members_at(self, index: int) -> tuple[str, ...]:
         """Return the members as of the committed entry `index`."""
@@ -91,15 +98,18 @@ class RaftNode:
             self.receive(0.0)
         self._ticked_at = now
         self._peers.expire_invitations(now)
-        if self.campaigns.must_campaign:
-            self.library.campaign_by(float("-inf"))
-        if self._handlers.broken is None:
+        if self.campaigns.must_campaign:  # the leader is transferring leadership to this node
+            self.library.campaign_by(float("-inf"))  # expires the election timeout
+        if self._handlers.broken is None:  # `broken` is the fatal error, if one has occurred
             self.library.tick(wait_s)
         if self._handlers.broken is not None:
             raise self._handlers.broken
 
     def dial_leader(self, leader: str, now: float) -> None:
-        """Dial the leader that a ping named. A non-voting node may know only followers, which do not send the log."""
+        """Connect to the leader that a peer has reported, if this is a non-voting node that knows no leader.
+
+        Such a node may be connected only to followers, and followers do not send the log.
+        """
         if self.library.leader() is None and self._name not in self.library.members:
             self._peers.invite([leader], now)
 
@@ -123,18 +133,22 @@ class RaftNode:
             self.replication.close()
             self.log.journal._destroy()
 
-    # -- for the library (`Decisions`)
+    # -- callbacks for the library, which the `Decisions` protocol in `library.py` specifies
 
     def may_campaign(self) -> bool:
         return self.campaigns.may_campaign()
 
     def unanimous(self) -> bool:
+        """Return whether every member granted the pre-vote for the current campaign."""
         return self.campaigns.unanimous
 
     def become_leader(self) -> None:
+        """Take over as leader after winning an election."""
         self.replication.begin()
-        self.log.urgent = True
-        self.log.caught_up()  # elected by all members, or by members that have lost no data
+        self.log.urgent = True  # the next flush must not wait for the sync interval
+        # Even if this node once lost entries, it need not catch up any more: it was elected by all members, or by
+        # members that have lost no data.
+        self.log.caught_up()
         self.library.start_leading()
         if len(self.library.members) == 1:  # the library commits in this same tick, counting only this node
             self.log.flush()
@@ -156,9 +170,11 @@ class RaftNode:
         return applied < until and not self.proposals and not self._machine.proposes_soon()
 
     def take_proposals(self) -> None:
+        """Append and replicate the queued proposals, or forward them to the leader."""
         self.proposals.take()
 
     def send_appends(self, nodes: Iterable[Any], *, beat: bool, now: float) -> None:
+        """Send each node the entries that it lacks. If `beat` is true, send a heartbeat to those that lack none."""
         term, commit_index = self.library.term, self.library.commit_index
         self.replication.begin_round()
         for node in sorted(nodes, key=lambda node: str(node.id)):

@@ -1,24 +1,26 @@
 """Detects when the machine is short of memory or CPU.
 
-Memory pressure stops the intake of tasks and the addition of slots. CPU pressure closes slots for long tasks, one at a
-time. Both use hysteresis to avoid flapping.
+A *slot* is the capacity to run one task. While memory is short, the executor accepts no tasks and adds no slots. While
+CPU is short, it *closes* slots to long tasks, one at a time, and reopens them once the pressure has dropped. Each
+condition starts at a higher threshold than it ends at, to avoid flapping.
 
-CPU pressure counts only if it also makes the executor's own thread *lag*, that is, run the iterations (*turns*) of its
-main loop late. A closed slot is one that long tasks may not use until it is reopened.
+High CPU pressure alone closes no slot. The executor's own thread must also *lag*, which means that the iterations of
+its main loop, called *turns*, start late.
 """
 
 from __future__ import annotations
 
 from collections import deque
 
-MEMORY_SHARE_MAX = 0.8  # of the memory limit
+MEMORY_SHARE_MAX = 0.8  # memory pressure starts above this share of the memory limit
 MEMORY_SHARE_LOW = 0.75  # memory pressure ends at this share
-CPU_PRESSURE_MAX = 40.0  # percentage of time in which a process waited for a core (PSI "some avg10")
+# CPU pressure is the percentage of time in which a process waited for a core (Linux PSI, "some avg10").
+CPU_PRESSURE_MAX = 40.0  # above this, slots are closed if the thread also lags
 CPU_PRESSURE_LOW = 20.0  # below this, closed slots are gradually reopened
-LAG_S_MAX = 0.02  # p99 lag of the executor's thread, which delays every task
-LAGS_KEPT = 200
+LAG_S_MAX = 0.02  # the highest acceptable p99 lag of the executor's thread; its lag delays every task
+LAGS_KEPT = 200  # the p99 is computed from this many recent samples
 TURN_S = 0.05  # the expected interval between turns of the executor's thread
-CALM_S = 30.0  # time between closing two slots, and time of low pressure before one is reopened
+CALM_S = 30.0  # closing a slot waits this long after the last change; reopening one needs this long of low pressure
 LONG_MIN = 2  # CPU pressure never reduces the slots for long tasks below this
 
 
@@ -30,9 +32,9 @@ class Pressure:
         self.memory_share = 0.0
         self.closed_long_slots = 0
         self._lags_s: deque[float] = deque(maxlen=LAGS_KEPT)
-        self._last_turn_at_s: float | None = None
+        self._last_turn_at_s: float | None = None  # None if the executor was idle in its last turn
         self._lag_recorded_at_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
-        self._calm_since_s: float | None = None
+        self._calm_since_s: float | None = None  # start of the wait to reopen a slot; None unless CPU pressure is low
         self._changed_s = 0.0  # when a slot was last closed or reopened
 
     def record_turn(self, now: float, *, is_busy: bool) -> None:
@@ -40,7 +42,7 @@ class Pressure:
         if self._last_turn_at_s is not None and now - self._last_turn_at_s >= TURN_S:
             self._lags_s.append(now - self._last_turn_at_s - TURN_S)
             self._lag_recorded_at_s = now
-        elif now - self._lag_recorded_at_s >= TURN_S:
+        elif now - self._lag_recorded_at_s >= TURN_S:  # the turn is on time, or follows an idle one
             self._lags_s.append(0.0)
             self._lag_recorded_at_s = now
         self._last_turn_at_s = now if is_busy else None
@@ -53,7 +55,11 @@ class Pressure:
         return sorted(self._lags_s)[int(len(self._lags_s) * 0.99)]
 
     def gauges(self, memory_share: float, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
-        """Apply new measurements, and return `(decision, reason)` for each change."""
+        """Update the state from new readings of memory use and CPU pressure.
+
+        `long_slots` is the number of slots that long tasks may currently use. Returns `(decision, reason)` for each
+        resulting change.
+        """
         changes: list[tuple[str, str]] = []
         was_short, self.memory_share = self.is_short_of_memory, memory_share
         self.is_short_of_memory = memory_share > (MEMORY_SHARE_LOW if was_short else MEMORY_SHARE_MAX)
@@ -64,7 +70,7 @@ class Pressure:
         return changes
 
     def _adjust_long_slots(self, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
-        """Close or reopen at most one slot. `long_slots` is the number that long tasks may currently use."""
+        """Close or reopen at most one slot, and return `(decision, reason)` for the change, if any."""
         if cpu_pressure >= CPU_PRESSURE_LOW:
             self._calm_since_s = None
         elif self._calm_since_s is None:

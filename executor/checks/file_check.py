@@ -6,8 +6,8 @@ also keeps a second attempt from repeating the effect.
 `write` and `open` write a temporary file, flush it to disk and hard-link it to its final name. The file is therefore
 complete or absent, and the link fails for a second attempt, however late that arrives.
 
-`once` creates `NAME.begun` exclusively before the effect and renames it afterward, which also excludes a late attempt.
-While only that marker exists, the answer is unknown.
+Before the effect, `once` exclusively creates a marker, named like the task's file plus `.begun`. Afterward, it renames
+the marker to the task's file. This also excludes a late attempt. While only the marker exists, the answer is unknown.
 
 The directory is never created here, because a missing directory may be a disk that is not mounted.
 """
@@ -27,7 +27,7 @@ from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked, HandlerError
 from quorate.executor.task import Answer, CheckResult
 
-ATTEMPTS_CLEANED_MAX = 100
+ATTEMPTS_CLEANED_MAX = 100  # how many earlier attempts `open` removes leftover temporary files for
 
 
 class FileCheck:
@@ -49,7 +49,7 @@ class FileCheck:
     """
 
     is_fencing = True
-    settle_s = 0.0
+    settle_s = 0.0  # a fencing check need not wait for a late effect
 
     def __init__(self, path: str | os.PathLike[str], *, scope: str = "") -> None:
         template = Path(path)

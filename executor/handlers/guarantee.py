@@ -14,7 +14,7 @@ from enum import StrEnum
 from quorate.executor.encoding.fields import from_fields, to_fields
 from quorate.executor.errors import HandlerError
 
-CHECK_TIMEOUT_S = 30.0  # enough for a database restart; after a timeout, the check is called again
+CHECK_TIMEOUT_S = 30.0  # long enough to wait out a database restart; a check that times out is called again
 CHECK_OF = "check of "
 
 

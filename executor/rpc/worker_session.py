@@ -2,10 +2,16 @@
 
 A session outlasts the gRPC streams that carry it. On each new stream, the worker sends a hello and the node answers
 with a welcome. The worker then resends its unacknowledged results. If the node no longer knows the session, its tasks
-are dropped, because the node has already reassigned them. `RemoteWorker` does the I/O and follows the instructions.
+are dropped, because the node has already reassigned them.
+
+This module does no I/O. `RemoteWorker` sends what `messages` returns, passes each incoming message to `receive`, and
+carries out the instruction that `receive` returns.
 
 The worker sends a heartbeat (`beat`) every second. The node's reply renews the *lease*, the time-limited permission to
-run tasks that must not run twice. A worker that the node has told to *drain* finishes its tasks and disconnects.
+run tasks that must not run twice.
+
+A worker that wants to shut down tells the node that it is *leaving*. When the node tells a worker to *drain*, the
+worker finishes its tasks and disconnects.
 """
 
 from __future__ import annotations
@@ -62,33 +68,34 @@ WorkerInstruction = RunTasks | InterruptTasks | ReturnTasks | HoldLease
 class WorkerSession:
     """The worker's side of a session.
 
-    A task has a `number` from the node, which restarts in each session, and a `seq` in the worker's own executor, which
-    is never reused.
+    Each task has two IDs. Messages use its `number`, which the node assigns and which is unique only within a session.
+    The worker's own executor uses its `seq`, which is never reused. Heartbeats are numbered separately.
     """
 
     def __init__(self, name: str, slots: int) -> None:
         self._name, self._slots = name, slots
         self._results = UnacknowledgedResults()
-        self._seq = 0
-        self._numbers: dict[int, int] = {}  # seq -> number
-        self._seqs: dict[int, int] = {}  # number -> seq
+        self._last_seq = 0
+        self._number_by_seq: dict[int, int] = {}
+        self._seq_by_number: dict[int, int] = {}
         self._unsent_results: list[pb.TaskEnd] = []
         self._progress: dict[int, Progress] = {}  # the latest report, by task number
         self._to_resend: list[pb.TasksEnded] = []
-        self._beats: dict[int, float] = {}  # heartbeats of this stream: number -> when it was sent
+        self._beat_sent_s: dict[int, float] = {}  # when each heartbeat of this stream was sent, by its number
         self._acknowledged_s = 0.0  # when the last acknowledged heartbeat was sent
-        self._beat, self._next_beat_s = 0, 0.0  # the number of the last heartbeat, and when the next is due
+        self._last_beat_number = 0
+        self._next_beat_s = 0.0
         self._is_leaving = self._is_leaving_sent = False
-        self._has_welcome = self._is_drained = False
+        self._has_welcome = self._is_draining = False
 
     # The stream.
 
     def connected(self, handlers: Iterable[Handler], now: float) -> pb.FromWorker:
         """Reset the state for a new stream and return its hello."""
-        self._beats = {0: now}
+        self._beat_sent_s = {0: now}
         self._acknowledged_s = self._next_beat_s = now
-        self._beat = 0
-        self._is_leaving_sent = self._has_welcome = self._is_drained = False
+        self._last_beat_number = 0
+        self._is_leaving_sent = self._has_welcome = self._is_draining = False
         hello = pb.WorkerHello(
             protocol=PROTOCOL,
             name=self._name,
@@ -100,9 +107,12 @@ class WorkerSession:
         return pb.FromWorker(hello=hello)
 
     def receive(self, message: pb.ToWorker, epoch_s: float) -> WorkerInstruction | None:
-        """Handle a message and return the resulting instruction. `epoch_s` is Unix time minus monotonic time."""
+        """Handle a message and return the resulting instruction, if any.
+
+        `epoch_s` is the offset that converts a `time.monotonic` time to Unix time.
+        """
         self._results.acknowledge(message.heard)  # the serial number of the last result message that arrived
-        match message.WhichOneof("word"):
+        match message.WhichOneof("word"):  # the type of the message
             case "run":
                 return self._run(message.run.tasks, epoch_s)
             case "welcome":
@@ -115,9 +125,9 @@ class WorkerSession:
             case "recall":
                 return ReturnTasks(seqs=self._seqs_of(message.recall.numbers))
             case "beat":  # the reply to the heartbeat with this number
-                sent_s = self._beats.get(message.beat.number)
-                for number in [number for number in self._beats if number < message.beat.number]:
-                    del self._beats[number]
+                sent_s = self._beat_sent_s.get(message.beat.number)
+                for earlier in [number for number in self._beat_sent_s if number < message.beat.number]:
+                    del self._beat_sent_s[earlier]
                 if sent_s is not None:
                     # Count from when the heartbeat was sent, so that network delay cannot extend a lease or postpone an
                     # expiry.
@@ -126,15 +136,21 @@ class WorkerSession:
                         until_s = sent_s + message.beat.lease_left_s
                         return HoldLease(lease=message.beat.lease, until_s=until_s)
             case "drain":
-                self._is_drained = True
+                self._is_draining = True
                 self._next_beat_s = 0.0  # send a heartbeat now, because its reply acknowledges the results
         return None
 
     def _start_session(self, session: str) -> InterruptTasks:
         """Start a new session and interrupt all tasks of the old one, which the node has forgotten."""
-        dropped = list(self._numbers)
+        dropped = list(self._number_by_seq)
         self._results.begin(session)
-        for collection in (self._numbers, self._seqs, self._unsent_results, self._progress, self._to_resend):
+        for collection in (
+            self._number_by_seq,
+            self._seq_by_number,
+            self._unsent_results,
+            self._progress,
+            self._to_resend,
+        ):
             collection.clear()
         return InterruptTasks(seqs=dropped)
 
@@ -144,14 +160,15 @@ class WorkerSession:
         checks: list[Task] = []
         self._results.started(run.number for run in runs)
         for run in runs:
-            self._seq += 1
-            self._numbers[self._seq], self._seqs[run.number] = run.number, self._seq
+            self._last_seq += 1
+            self._number_by_seq[self._last_seq] = run.number
+            self._seq_by_number[run.number] = self._last_seq
             expires_s = 0.0
             if run.HasField("expires_in_s"):
                 # A Unix time. The node counts `expires_in_s` from the last heartbeat that it acknowledged.
                 expires_s = epoch_s + self._acknowledged_s + run.expires_in_s
             task = Task(
-                seq=self._seq,
+                seq=self._last_seq,
                 key=run.key,
                 attempt=run.attempt,
                 handler=run.handler,
@@ -163,11 +180,11 @@ class WorkerSession:
                 trace=run.trace,
                 metadata=run.metadata,
             )
-            (checks if run.is_question else tasks).append(task)
+            (checks if run.is_question else tasks).append(task)  # a "question" asks for the task's check
         return RunTasks(tasks=tasks, checks=checks)
 
     def _seqs_of(self, numbers: Iterable[int]) -> list[int]:
-        return [self._seqs[number] for number in numbers if number in self._seqs]
+        return [self._seq_by_number[number] for number in numbers if number in self._seq_by_number]
 
     def leave(self) -> None:
         """Start a graceful shutdown, in which the node is asked to send no more tasks."""
@@ -175,24 +192,24 @@ class WorkerSession:
 
     @property
     def is_over(self) -> bool:
-        """Whether the worker is drained and all results are acknowledged, so that the stream can be closed."""
-        return self._is_drained and not self._unsent_results and self._results.is_empty
+        """Whether the stream can be closed: the worker was told to drain, and every task's result is acknowledged."""
+        return self._is_draining and not self._unsent_results and self._results.is_empty
 
     # Tasks.
 
     def ended(self, outcomes: Iterable[Outcome]) -> None:
         """Queue the results of finished tasks for sending."""
         for outcome in outcomes:
-            number = self._numbers.pop(outcome.seq, None)
+            number = self._number_by_seq.pop(outcome.seq, None)
             if number is not None:  # otherwise it belongs to an old session
-                del self._seqs[number]
+                del self._seq_by_number[number]
                 self._progress.pop(number, None)
                 self._unsent_results.append(end_message(number, outcome))
 
     def progressed(self, reports: Iterable[Progress]) -> None:
         """Queue progress reports for sending. Only the latest report of each task is kept."""
         for each in reports:
-            number = self._numbers.get(each.seq)
+            number = self._number_by_seq.get(each.seq)
             if number is not None:
                 self._progress[number] = each
 
@@ -202,18 +219,19 @@ class WorkerSession:
         """Return the messages to send now."""
         messages = self._pending_messages() if self._has_welcome else []
         # While draining, follow results with a heartbeat, because its reply acknowledges them.
-        if now >= self._next_beat_s or (messages and self._is_drained):
+        if now >= self._next_beat_s or (messages and self._is_draining):
             self._next_beat_s = now + BEAT_EVERY_S
-            self._beat += 1
-            self._beats[self._beat] = now
-            messages.append(pb.FromWorker(beat=pb.WorkerBeat(number=self._beat)))
+            self._last_beat_number += 1
+            self._beat_sent_s[self._last_beat_number] = now
+            messages.append(pb.FromWorker(beat=pb.WorkerBeat(number=self._last_beat_number)))
         return messages
 
     def _pending_messages(self) -> list[pb.FromWorker]:
         messages = [pb.FromWorker(ended=ended) for ended in self._to_resend]
         self._to_resend = []
         while self._unsent_results:
-            messages.append(pb.FromWorker(ended=self._results.ended(self._take_results())))
+            result_message = self._results.ended(self._take_results())  # kept until the node acknowledges it
+            messages.append(pb.FromWorker(ended=result_message))
         for number, report in self._progress.items():
             progress = pb.TaskProgress(number=number, done=report.done, total=report.total, note=report.note)
             messages.append(pb.FromWorker(progress=progress))
@@ -224,7 +242,7 @@ class WorkerSession:
         return messages
 
     def _take_results(self) -> list[pb.TaskEnd]:
-        """Remove and return as many unsent results as fit into one message."""
+        """Remove and return the results for one message. The last of them may take it past `MESSAGE_RESULT_BYTES`."""
         size_bytes = count = 0
         for end in self._unsent_results[:MESSAGE_RESULTS_MAX]:
             size_bytes += len(end.result) + len(end.zones) + len(end.next_arguments) + RESULT_OVERHEAD_BYTES

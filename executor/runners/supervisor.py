@@ -2,6 +2,7 @@
 
 `wait` collects messages from all runners in `received`, in order. `gone` returns an exited runner once all its messages
 have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through `leave`.
+A runner's `closed_s` is the time at which it closed a socket, and `gone_s` the time at which its exit was noticed.
 
 Worker processes are created by a helper process, the *fork server*. If it dies, it is replaced, and its pending fork
 requests are repeated.
@@ -24,7 +25,7 @@ from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.runner_process import RunnerProcess
 from quorate.executor.task import LogForm
 
-log = logging.getLogger(__name__)
+_log = logging.getLogger(__name__)
 
 EXIT_CODE_WAIT_S = 0.25  # how long after an exit to wait for the fork server to report the exit code
 EXIT_AFTER_CLOSE_S = 1.0  # a runner that has not exited this long after closing a socket is killed
@@ -53,7 +54,7 @@ class RunnerSupervisor:
         self._writing: set[Channel] = set()  # channels that wait for their socket to become writable
         self._exiting: list[Runner] = []  # runners that have exited or are about to
         self._server: ForkServerClient | None = None
-        self._log, self._memory_mb = log, memory_mb or 0
+        self._log_form, self._memory_mb = log, memory_mb or 0
         self._last_will: tuple[str, ...] = ()
         self._is_first_server = True
         self._started_s = 0.0  # when the fork server was last started
@@ -82,13 +83,13 @@ class RunnerSupervisor:
             try:
                 self._server.last_will(argv)
             except (OSError, FrameError) as error:
-                log.warning("cannot register the last-will command with the fork server: %s", error)
+                _log.warning("cannot register the last-will command with the fork server: %s", error)
 
     # Starting runners.
 
     def start(self, request: Start, now: float) -> None:
         """Start a worker process. Raises `OSError`, and adds no runner, if descriptors or memory are exhausted."""
-        runner = RunnerProcess(request.runner, request.form, request.slots, request.source, self._log)
+        runner = RunnerProcess(request.runner, request.form, request.slots, request.source, self._log_form)
         runner.hold(self.lease, self._until_s)
         self.runners[runner.number] = runner
         for channel in runner.channels:
@@ -131,7 +132,7 @@ class RunnerSupervisor:
         min_s, max_s = BACK_OFF_S
         self._back_off_s = min_s if was_healthy else min(self._back_off_s * 2, max_s)
         self._next_start_s = now + self._back_off_s
-        log.warning("restarting the fork server in %.2f s: %s", self._back_off_s, why)
+        _log.warning("restarting the fork server in %.2f s: %s", self._back_off_s, why)
 
     # Remote workers.
 
@@ -178,7 +179,7 @@ class RunnerSupervisor:
     def _on_exit(self, runner: RunnerProcess, events: int, now: float) -> None:
         """Record an exit, which the runner's pidfd has signaled."""
         self._selector.unregister(runner.pidfd)
-        # Make sure that it is dead: without pidfd support, this event may mean only that the fork server has exited.
+        # Kill it to be sure: without pidfd support, this event may mean only that the fork server has exited.
         runner.end()
         runner.gone_s = now
         self._exiting.append(runner)

@@ -1,4 +1,4 @@
-"""Runs a task in a worker: builds its request from the stored call, and converts its outcome for storage.
+"""Runs a task of the Celery-compatible API in a worker: builds its request, and converts its outcome for storage.
 
 A retry raises `Retry`, which the cluster treats like any `RetryLater`. The task waits in Kafka under the same ID, and
 the arguments of the retry replace the stored ones in the same write.
@@ -39,7 +39,7 @@ class WorkerRun:
         self._arguments = encode_arguments(args, kwargs) if task.may_repeat else None
         call, metadata = load_call(args, kwargs), CallMetadata.decode(context.metadata)
         self._is_expired = metadata.is_expired
-        # `call.retries` corrects the count where attempts and Celery's retries differ. It can be negative.
+        # Celery's retry count is the number of earlier attempts plus `call.retries`, an offset that can be negative.
         retries = max(0, context.attempt - 1 + call.retries)
         is_redelivered = call.is_redelivered or context.lost_attempts > 0
         conf = task.app.conf
@@ -127,5 +127,6 @@ class WorkerRun:
         try:
             return dump_result(result, is_json=self._task.app.conf.result_serializer == "json")
         except Exception:
-            # Raised by the value's own code. The task has had its effect, so the worker reports an unusable result.
+            # The value's own code raised during serialization. The task has already had its effect, so return the
+            # value as it is, and let the worker report it as an unusable result.
             return value

@@ -4,23 +4,20 @@ A cancellation is first recorded as a numbered change in the *ledger*, the state
 acknowledges it and reports whether it had started the task. The answer is decided when all nodes have acknowledged, or
 when the wait has timed out. A node that has not acknowledged by then is *silent*.
 
-The ledger knows a node by its *session*, a number that is *open* until the node stops or its lease expires. It knows a
-task by its *key*, an integer ID. In this module, `started` maps a key to the session that had started the task.
+Two steps follow. If no node is silent, each task that is certainly not running (`may_be_marked`) is *marked* as
+cancelled, which records that outcome in the ledger. Then `decide_answer` returns the first answer that applies:
 
-The ledger may also have a *claim* on the task, which is one session's right to run it. A claim is *standing* while it
-is held, or while it is *in doubt*, which means that nobody knows whether its run took effect. Finally, a task is
-*marked* once the ledger has its outcome.
+    the task is marked as cancelled    -> cancelled, or unsure while a node is silent
+    it has another outcome             -> too late
+    its ID was never issued            -> unknown
+    a run's effect is unknown          -> in doubt: an operator decides, and even a retry will not run the task
+    a live node started or claimed it  -> running: that node stops the task, and no other node marks it
+    a node is silent                   -> unsure: that node may be running the task
+    the node that ran it is gone       -> unsure: the node that takes the task over cancels it
 
-The answer depends on the task's state:
-
-    marked as cancelled      -> cancelled, naming the node if the task had started; unsure while a node is silent
-    marked otherwise         -> too late
-    started, session open    -> running: that node stops the task, and no other node marks it
-    claimed, session open    -> running
-    in doubt                 -> in doubt: an operator decides; if the decision is to retry, the task does not run
-    claimed, session closed  -> unsure: the node that takes the task over cancels it
-    else, all acknowledged   -> the task may be marked as cancelled
-    else, some nodes silent  -> unsure: one of those nodes may be running it
+The ledger knows a task by its *key*, an integer ID. It knows a node by its *session*, a number that is *open* until the
+node stops or its lease expires. A *claim* is one session's right to run a task. The parameter `started` holds the
+nodes' reports: it maps a key to the session that had started the task.
 """
 
 from __future__ import annotations
@@ -42,7 +39,7 @@ class SessionLookup(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LedgerFacts:
-    """The ledger's outcome and claim for one key, if any. No key from `high_water` on has been issued."""
+    """The ledger's outcome and claim for one key, if any. `high_water` is the lowest key that was never issued."""
 
     key: int
     outcome: Outcome | None
@@ -56,17 +53,18 @@ class LedgerFacts:
 
 
 def silent(state: CancelsState, number: int, open_sessions: Collection[int]) -> list[int]:
-    """Return the open sessions that have not acknowledged the change with this number."""
+    """Return the open sessions that have not acknowledged the cancellation with this change `number`."""
     return [session for session in open_sessions if state.acknowledged.get(session, 0) < number]
 
 
 def may_be_marked(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:
-    """Return whether a task may be marked as cancelled. Call this only after all open sessions have acknowledged.
+    """Return whether it is safe to mark a task as cancelled. Call this only after all open sessions acknowledged.
 
     If true, the task is not running anywhere, and only an earlier attempt can have had an effect.
     """
     if facts.outcome is not None or facts.key >= facts.high_water:
         return False
+    # A claim is "standing" while a session holds it, or while the effect of its run is in doubt.
     if facts.claim is not None and (facts.claim.standing() or facts.key in started):
         return False  # the next node to claim the task cancels it, after checking for its effect if it can
     session = started.get(facts.key)
@@ -100,7 +98,7 @@ def decide_answer(
         )
     if facts.key >= facts.high_water:
         return Cancellation(key=key, state=CancelState.UNKNOWN, why="this key was never issued")
-    if claim is not None and claim.standing():
+    if claim is not None and claim.standing():  # the claim's holder takes precedence over the node in `started`
         node, is_open = session_info(claim.session)
     if claim is not None and claim.state is ClaimState.IN_DOUBT:
         why = "it is unknown whether the task took effect; see `quorate doubt list`"

@@ -4,8 +4,8 @@ Tasks that share an *order key*, a value that the user chooses, run one at a tim
 because such tasks may lie in any partition, and retries move their records. So this table keeps a list of tasks for
 each order key, and a task may start when all tasks before it have finished.
 
-In the code, `order` is the integer digest of an order key, and `key` is always a task's own integer ID. A key is
-*executed* once its task has finished.
+The code never sees the order key itself, only its integer digest, which it calls an `order`. A `key` is something else:
+a task's own integer ID. So the table maps each order to a list of keys. A key is *executed* once its task has finished.
 
 A submit *appends* its key, stores its record in Kafka, and then *confirms* the key. Only a confirmed key may start. If
 the submitter dies in between, the unconfirmed key is eventually *skipped*. That is safe, because its task cannot be
@@ -34,8 +34,8 @@ OPCODE = 72
 PAIRS_MAX = 2000  # per command, at 18 bytes each
 TASKS_PER_ORDER_MAX = 10_000  # every change copies the order's list
 TASKS_MAX = 2_000_000  # in all lists together; this also bounds the records that nodes keep waiting for their turn
-COMPACTIONS_MAX = 8  # how many full lists one command may clear of all executed keys, at about 2 ms each
-UNCONFIRMED_MAX = 50_000
+COMPACTIONS_MAX = 8  # full lists that one command may compact by removing all executed keys, at about 2 ms each
+UNCONFIRMED_MAX = 50_000  # appends are refused while this many keys are unconfirmed
 
 Pair = tuple[int, int]  # an order, and the key of one of its tasks
 
@@ -56,19 +56,22 @@ def remove(pairs: Iterable[Pair]) -> list[Any]:
 
 
 def skip(number: int) -> list[Any]:
-    """Return the command that removes the keys that have been unconfirmed since change `number` or earlier."""
+    """Return the command that removes the unconfirmed keys that were appended by change `number` or earlier.
+
+    Changes are the commands that the table has applied, numbered from 1. See `OrderTable.number`.
+    """
     return [OPCODE, "skip", number]
 
 
 class OrderTable:
-    """Stores the keys of each order, with unconfirmed keys negated. All commands are safe to repeat.
+    """Stores the list of keys of each order. An unconfirmed key is stored as its negative.
 
-    Any thread may read.
+    All commands are safe to repeat. Any thread may read.
 
     Attributes:
-        tasks: The number of listed keys.
-        number: The number of commands applied so far. Each is a *change*, identified by this count.
-        oldest_unconfirmed: The change that appended the oldest unconfirmed key, or 0 if all keys are confirmed.
+        tasks: The number of keys in all lists together.
+        number: The number of commands applied so far. It is also the number of the latest command, or *change*.
+        oldest_unconfirmed: The number of the change that appended the oldest unconfirmed key, or 0 if there is none.
     """
 
     name = "task_order"
@@ -77,7 +80,7 @@ class OrderTable:
 
     def __init__(self) -> None:
         self._lists: PackedMap[int] = PackedMap()  # by order, the bytes of its `KeyList`
-        self._unconfirmed: dict[Pair, int] = {}  # the change that last appended each, oldest first
+        self._unconfirmed: dict[Pair, int] = {}  # the number of the change that last appended the pair, oldest first
         self.tasks = self.number = self.oldest_unconfirmed = 0
 
     def __len__(self) -> int:
@@ -120,30 +123,35 @@ class OrderTable:
     def _edit_lists(self, pairs: Sequence[Pair], context: Context) -> Iterator[tuple[int, KeyList, dict[int, bool]]]:
         """Group `pairs` by order, and let the caller edit the list of each order in turn.
 
-        Yields the order, its list, and its keys from `pairs`, each with whether it is executed. Executed keys have been
-        removed from the start of the list. The caller changes the list in place, and it is stored when the caller's
-        loop continues.
+        Yields `(order, listed, keys)`. `listed` is the order's current list, without the executed keys at its start.
+        `keys` maps each of the order's keys in `pairs` to whether it is executed.
+
+        The caller changes `listed` in place. This generator stores the changed list when the caller's loop continues.
         """
 
         def are_executed(keys: Sequence[int]) -> list[bool]:
             found = context.executed.among(keys)
             return [key in found for key in keys]
 
-        executed, by_order = context.executed.among([key for _, key in pairs]), dict[int, dict[int, bool]]()
+        executed = context.executed.among([key for _, key in pairs])
+        by_order: dict[int, dict[int, bool]] = {}
         for order, key in pairs:
             by_order.setdefault(order, {})[key] = key in executed
         compactions = 0
         for order, keys in by_order.items():
             listed = self.listed(order)
-            length = len(listed)
+            stored_length = len(listed)
             listed.delete(0, listed.first_unfinished(are_executed))
             if len(listed) + len(keys) > TASKS_PER_ORDER_MAX and compactions < COMPACTIONS_MAX:
-                compactions += 1  # cancelled tasks in the middle must not count toward the limit
-                unfinished, listed = listed.unfinished(are_executed), KeyList()
+                # Also remove executed keys from the middle, so that cancelled tasks do not count toward the limit.
+                compactions += 1
+                unfinished = listed.unfinished(are_executed)
+                listed = KeyList()
                 listed.extend(unfinished)
-            self.tasks, length = self.tasks - length + len(listed), len(listed)
+            length_before_edit = len(listed)
+            self.tasks -= stored_length - length_before_edit
             yield order, listed, keys
-            self.tasks += len(listed) - length
+            self.tasks += len(listed) - length_before_edit
             if listed:
                 self._lists.put(order, listed.packed)
             else:
@@ -157,7 +165,8 @@ class OrderTable:
         ]
         capacity = max(0, min(TASKS_PER_ORDER_MAX - len(listed), TASKS_MAX - self.tasks))
         listed.extend(-key for key in new[:capacity])
-        # Insert each key at the end, so that a repeated submit restarts its wait and the oldest stays first.
+        # Move each key to the end of `_unconfirmed`, which must stay sorted by age. A repeated submit thus restarts
+        # the time until its key is skipped.
         for key in (*sorted(already_appended), *new[:capacity]):
             self._forget_unconfirmed(order, [key])
             self._unconfirmed[order, key] = self.number + 1
@@ -183,10 +192,13 @@ class OrderTable:
             self._unconfirmed.pop((order, key), None)
 
     def freeze(self) -> Iterator[bytes]:
+        """Return the pieces of a snapshot: one for the counters and the unconfirmed keys, followed by the lists."""
         state = self.tasks, self.number, list(self._unconfirmed.items())
+        # The generator defers the packing until the snapshot is written.
         return chain((bytes(msgpack.packb(one)) for one in (state,)), self._lists.freeze())
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
+        """Restore the table from the pieces that `freeze` returned. No pieces mean an empty table."""
         self.tasks, self.number, unconfirmed = msgpack.unpackb(pieces[0], use_list=False) if pieces else (0, 0, ())
         self._unconfirmed = dict(unconfirmed)
         self.oldest_unconfirmed = next(iter(self._unconfirmed.values()), 0)

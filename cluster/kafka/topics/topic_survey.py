@@ -24,7 +24,8 @@ class TopicState:
     """The state of one topic. For a missing topic, `partitions`, `copies` and `to_set` describe what to create.
 
     Attributes:
-        to_have: The minimum number of partitions.
+        partitions: The number of partitions that the topic has.
+        to_have: The number of partitions that it must have at least.
         copies: The replication factor.
         to_set: The required settings that the topic lacks.
         unknown: Why the topic's settings could not be read, or "".
@@ -62,8 +63,8 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
     topics = [*all_topics(prefix), owner_topic(prefix), *legacy]
     found = {topic: one for topic in topics if (one := metadata.topics.get(topic)) is not None and one.partitions}
     copies = {topic: copies_of(one) for topic, one in found.items()}
-    present, unread = read_settings(admin, found, timeout_s)
-    to_set = {topic: differing(wanted_settings(topic, copies[topic]), present[topic]) for topic in present}
+    settings, unreadable = read_settings(admin, found, timeout_s)
+    to_set = {topic: differing(wanted_settings(topic, copies[topic]), settings[topic]) for topic in settings}
     states = []
     for topic in topics:
         if topic in found:
@@ -75,7 +76,7 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
                     to_have=len(found[topic].partitions) if topic in legacy else partitions_of(topic, nodes),
                     copies=copies[topic],
                     to_set=to_set.get(topic, {}),
-                    unknown=unread[topic].why if topic in unread else "",
+                    unknown=unreadable[topic].why if topic in unreadable else "",
                 )
             )
         else:
@@ -94,7 +95,10 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
 
 
 def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str]:
-    """Return the commands that create or fix the topics. A rejected optional setting fails only its own command."""
+    """Return the commands that create or fix the topics.
+
+    Each optional setting gets a command of its own, so that a broker that rejects it still applies the others.
+    """
     lines: list[str] = []
     for one in states:
         if one.is_missing:

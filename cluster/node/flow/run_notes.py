@@ -1,10 +1,12 @@
-"""Buffers finished runs for the history until another thread stores them.
+"""Buffers finished runs until another thread stores them in the task history, a searchable Kafka topic.
 
-Most entries come from the flow thread, which owns the node's tasks in flight.
+All failures are recorded. Successful runs can reach a hundred thousand per second, so they are sampled with a token
+bucket. It limits the rate, but lets a burst of a few thousand runs through completely. *Long* runs, which took at least
+a millisecond, take precedence over shorter ones.
 
-All failures are kept. Successful runs can reach a hundred thousand per second, so they are sampled with a token
-bucket, which spreads them over time and keeps a burst of a few thousand whole. Runs that took at least a millisecond
-take precedence over shorter ones.
+Most runs are reported by the *flow thread*, which owns the node's tasks in flight. For a batch without errors, it calls
+`chosen` to take the sample, and `ended` to record it. For a failed run, it calls `failed` to save the timing, and
+`note` to record the run once it is known whether the task is retried or dead-lettered.
 """
 
 from __future__ import annotations
@@ -20,19 +22,20 @@ from quorate.cluster.values.formats.history_block import ERROR_BYTES_MAX, EndedR
 from quorate.cluster.values.log.delay_tiers import due_ms
 
 SAMPLES_PER_SECOND = 2_000
-BURST = 5_000
-REOPEN_TOKENS = 100
-LONG_S = 0.001  # shorter runs are reported as 0
+BURST = 5_000  # the capacity of the token bucket
+REOPEN_TOKENS = 100  # an empty bucket must refill to this level before short runs are recorded again
+LONG_S = 0.001  # the minimum run time of a long run; the run time of a shorter one is recorded as 0
 BUFFER_MAX = 200_000  # bounds the buffer while it is not being stored
-FAILED_MAX = 10_000
+FAILED_MAX = 10_000  # failed runs whose timing is saved until `note` records them
 _new_tuple = tuple.__new__  # does the same as EndedRun._make, at half the cost
 NO_TIMES: Mapping[int, float] = {}
 
 
 class RunSampler:
-    """A token bucket for recording successful runs. For one thread. `left_out` counts all runs that were skipped.
+    """A token bucket in which recording a run costs one token. Not thread-safe. `left_out` counts the skipped runs.
 
-    Once empty, it waits for `REOPEN_TOKENS`, because recording runs a few at a time costs three times as much per run.
+    An empty bucket *closes* to short runs until it has `REOPEN_TOKENS` again, because recording runs a few at a time
+    costs three times as much per run.
     """
 
     def __init__(self) -> None:
@@ -40,7 +43,10 @@ class RunSampler:
         self._tokens, self._refilled_ms, self._is_open = float(BURST), 0, True
 
     def choose(self, keys: Sequence[int], run_s: Mapping[int, float], now_ms: int) -> Sequence[int]:
-        """Return the keys to record. Long runs, which are those in `run_s`, may overdraw the bucket by one burst."""
+        """Return those of the task IDs in `keys` whose runs should be recorded.
+
+        `run_s` maps the key of each long run to its run time. Long runs may overdraw the bucket by `BURST` tokens.
+        """
         self._tokens = min(BURST, self._tokens + max(0, now_ms - self._refilled_ms) * SAMPLES_PER_SECOND / 1000)
         self._refilled_ms = now_ms
         self._is_open = self._tokens >= (1 if self._is_open else REOPEN_TOKENS)
@@ -58,7 +64,7 @@ class RunSampler:
 
 
 class RunNotes:
-    """The buffer of finished runs. Nothing is recorded unless `is_kept` is set. `now_ms` is the wall clock."""
+    """The buffer of finished runs. If `is_kept` is false, it records nothing. `now_ms` is the wall clock."""
 
     def __init__(
         self, *, is_kept: bool = True, now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
@@ -91,9 +97,12 @@ class RunNotes:
     def ended(
         self, keys: Sequence[int], values: Sequence[bytes], state: RunState, run_s: Mapping[int, float] = NO_TIMES
     ) -> None:
-        """Record a batch of first runs, or of tasks that never ran, that ended without an error."""
-        columns = decode_columns(values) if values else None  # `values` are the tasks' Kafka records
-        if columns is None:  # at least one task has options
+        """Record a batch of first runs, or of tasks that never ran, that ended without an error.
+
+        `keys` are the result of `chosen`, and `values` are the Kafka records of those tasks.
+        """
+        columns = decode_columns(values) if values else None
+        if columns is None:  # the records cannot be decoded in bulk, for example because a task has submit options
             for key, value in zip(keys, values, strict=True):
                 self.note(key, value, state, run_s=run_s.get(key, 0.0))
             return
@@ -105,7 +114,7 @@ class RunNotes:
         self._buffer.extend(map(_new_tuple, repeat(EndedRun), rows))
 
     def failed(self, key: int, run_s: float) -> None:
-        """Remember the timing of a failed run, until `note` records its consequence."""
+        """Save the end time and run time of a failed run, for the call of `note` that will record it."""
         if self._is_enabled:
             self._failed[key] = self._now_ms(), run_s
             if len(self._failed) > FAILED_MAX:  # some are never recorded, because another node took the task
@@ -126,7 +135,7 @@ class RunNotes:
         if not self._is_enabled:
             return
         now_ms = self._now_ms()
-        ended_ms, failed_s = self._failed.pop(key, (now_ms, run_s))
+        ended_ms, run_s = self._failed.pop(key, (now_ms, run_s))  # prefer the timing that `failed` has saved
         envelope = decode_envelope(value)
         self._buffer.append(
             EndedRun(
@@ -137,7 +146,7 @@ class RunNotes:
                 attempt=attempt,
                 submitted_ms=envelope.submitted_ms,
                 ended_ms=ended_ms,
-                run_ms=round(1000 * failed_s),
+                run_ms=round(1000 * run_s),
                 error=cut(error.partition("\n")[0], ERROR_BYTES_MAX),
                 again_ms=0 if after_s is None else due_ms(now_ms, after_s),
             )

@@ -33,10 +33,13 @@ class Cancels:
     """Implements the cancel call. Thread-safe. `name` is this node's name."""
 
     def __init__(self, name: str, keys: KeyService, table: CancelsTable, history: TaskHistory) -> None:
-        self._name, self._keys, self._table, self._history = name, keys, table, history
+        self._name, self._ledger, self._table, self._history = name, keys, table, history
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
-        """Cancel tasks, and return the result for each. Raises `Unavailable`."""
+        """Cancel tasks, and return the result for each. Raises `Unavailable`.
+
+        If `is_forced` is true, the worker of a task that ignores the interruption is killed.
+        """
         deadline = time.monotonic() + timeout_s
         initial = self._ledger_facts(keys)
         number = self._propose(unwanted(keys, is_forced=is_forced), timeout_s)
@@ -44,28 +47,31 @@ class Cancels:
         silent_sessions = []
         # There is no need to wait if every task had already finished in some other way.
         if any(one.outcome in (None, Outcome.CANCELLED) for one in initial):
+            # Leave part of the timeout for marking the tasks.
             silent_sessions = self._await_acks(number, min(ACK_TIMEOUT_S, timeout_s * 0.7))
-        session_names, started = SessionNames(self._keys, self._name), self._table.state.started
+        session_names, started = SessionNames(self._ledger, self._name), self._table.state.started
         after_acks = self._ledger_facts(keys)
         # A silent node may be running one of the tasks, so nothing can be marked until it has acknowledged.
         if not silent_sessions:
             self._mark([one.key for one in after_acks if may_be_marked(one, started, session_names)], deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
+        after_marks = self._ledger_facts(keys)
+        # Marking a task removes its claim, so the attempt number comes from the two earlier reads.
         return [
             decide_answer(
-                one,
+                final,
                 started,
                 session_names,
                 silent_nodes=silent_nodes,
                 attempt=max(before.attempt, acknowledged.attempt),
             )
-            for before, acknowledged, one in zip(initial, after_acks, self._ledger_facts(keys), strict=True)
+            for before, acknowledged, final in zip(initial, after_acks, after_marks, strict=True)
         ]
 
     def _propose(self, command: Sequence[Any], timeout_s: float) -> int:
         """Record the request in the ledger, and return the number that the nodes will acknowledge."""
         try:
-            number: int = self._keys.command(command, timeout_s=timeout_s)
+            number: int = self._ledger.command(command, timeout_s=timeout_s)
         except NoQuorum as error:
             raise Unavailable(f"nothing was cancelled: {error}") from error
         except (ConsensusError, TimeoutError) as error:
@@ -76,7 +82,7 @@ class Cancels:
         """Wait until all open sessions have acknowledged cancellation `number`, and return those that have not."""
         deadline, pause_s = time.monotonic() + timeout_s, PAUSE_S
         while True:
-            open_sessions = [one.number for one in self._keys.sessions() if one.open]
+            open_sessions = [one.number for one in self._ledger.sessions() if one.open]
             unacknowledged = silent(self._table.state, number, open_sessions)
             if not unacknowledged or time.monotonic() >= deadline:
                 return unacknowledged
@@ -88,7 +94,7 @@ class Cancels:
         if not keys:
             return
         try:
-            self._keys.cancel(keys, timeout_s=max(0.1, deadline - time.monotonic()))
+            self._ledger.cancel(keys, timeout_s=max(0.1, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(
                 f"no node will run these tasks, but they are not yet marked as cancelled, so cancel them again: {error}"
@@ -97,9 +103,9 @@ class Cancels:
 
     def _ledger_facts(self, keys: Sequence[int]) -> list[LedgerFacts]:
         """Return each key's outcome and claim, and the lowest key that was never issued."""
-        claims = self._keys.claims(keys)  # read first: a claim is gone when its key is executed
-        high_water = self._keys.high_water()
+        claims = self._ledger.claims(keys)  # read first: a claim is gone when its key is executed
+        high_water = self._ledger.high_water()
         return [
-            LedgerFacts(key=key, outcome=self._keys.outcome(key), claim=claim, high_water=high_water)
+            LedgerFacts(key=key, outcome=self._ledger.outcome(key), claim=claim, high_water=high_water)
             for key, claim in zip(keys, claims, strict=True)
         ]
