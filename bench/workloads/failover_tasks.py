@@ -25,7 +25,9 @@ BATCH_TASKS = 50
 WARM_UP_S = 3.0
 AFTER_KILL_S = 6.0
 FINISH_WITHIN_S = 60.0
-RESUME_WINDOW_S = 0.5  # the tasks submitted this soon after the kill cover all partitions
+# Execution has resumed once all tasks submitted this soon after the kill have run. They are enough to reach every
+# Kafka partition.
+RESUME_WINDOW_S = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +48,7 @@ def measure(directory: Path, tasks_per_s: float) -> Failover:
     file = directory / "runs"
     batch_times: list[tuple[float, float]] = []  # request and response time of each batch
     submitted_at: dict[int, float] = {}  # submit time by key (the task's ID), for acknowledged tasks
-    with running_cluster(directory / "cluster", HANDLERS, None) as running:
+    with running_cluster(directory / "cluster", HANDLERS, kafka=None) as running:
         client = running.client
         # The handler "leave_run" appends the task's key and the time to `file`.
         tasks = [new_task("leave_run", (str(file),)) for _ in range(BATCH_TASKS)]
@@ -61,6 +63,7 @@ def measure(directory: Path, tasks_per_s: float) -> Failover:
             batch_times.append((requested_at, time.monotonic()))
             submitted_at.update((one.key, requested_at) for one in submitted if one.error is None)
 
+        # `open_loop` calls `submit` at a fixed rate, and passes it the time at which the call was due.
         load = {"per_s": tasks_per_s / BATCH_TASKS, "seconds": WARM_UP_S + AFTER_KILL_S, "threads": SUBMITTERS}
         submitting = threading.Thread(target=open_loop, args=(submit,), kwargs=load, name="submitting")
         submitting.start()
@@ -95,9 +98,10 @@ def evaluate_failover(
     run_times = [ran_at for ran_at in first_run.values() if killed_at < ran_at <= resumed_at]
     pauses = [later - earlier for earlier, later in pairwise(sorted([killed_at, *run_times]))]
     audit = audit_tasks(submitted=submitted_at, executed=first_run, effects=[key for key, _ in runs])
+    first_answered_at = min(answered_at for requested_at, answered_at in batch_times if requested_at >= killed_at)
     return Failover(
         tasks_per_s=tasks_per_s,
-        submits_answered_again_s=min(at for requested_at, at in batch_times if requested_at >= killed_at) - killed_at,
+        submits_answered_again_s=first_answered_at - killed_at,
         executions_resumed_s=resumed_at - killed_at,
         executions_pause_s=max(pauses),
         lost=audit.lost,

@@ -6,7 +6,8 @@ sent immediately.
 
 The blocking batcher has no background thread. One of the callers, the *sender*, sends the batch for all of them. The
 newest waiting caller sends the next batch, because it has the most time left. Each caller returns at its own deadline.
-If its task may have been stored, the answer has the task's *key* (its ID), with which a retry creates no duplicate.
+Its *answer* is a `Submitted`. If the task may have been stored, the answer has the task's *key* (its ID), with which a
+retry creates no duplicate.
 """
 
 from __future__ import annotations
@@ -107,13 +108,14 @@ class SubmitBatcher:
     def _send_waiting(self, this_caller: _Caller) -> None:
         """Send one batch as the sender, then wake its callers and the next sender."""
         with self._lock:  # take the newest callers, but start early enough to include `this_caller`
-            first = min(max(0, len(self._waiting) - BATCH_TASKS_MAX), self._waiting.index(this_caller))
+            first_of_newest = max(0, len(self._waiting) - BATCH_TASKS_MAX)
+            first = min(first_of_newest, self._waiting.index(this_caller))
             batch = self._waiting[first : first + BATCH_TASKS_MAX]
             del self._waiting[first : first + BATCH_TASKS_MAX]
         answers: Sequence[Submitted] = ()
         try:
-            left_s = max(0.0, this_caller.deadline - time.monotonic())
-            answers = self._send([caller.task for caller in batch], left_s, lambda keys: _record_keys(batch, keys))
+            remaining_s = max(0.0, this_caller.deadline - time.monotonic())
+            answers = self._send([caller.task for caller in batch], remaining_s, lambda keys: _record_keys(batch, keys))
         except QuorateError as error:
             answers = [answer_of_error(error)] * len(batch)
         finally:
@@ -208,8 +210,8 @@ def _timed_out(key: int) -> Submitted:
 def answer_of_error(error: Exception) -> Submitted:
     """Turn the error of a whole request into an answer for each of its tasks.
 
-    `Exhausted` does not occur here, because it is reported per task. Anything but a `QuorateError` comes from a value
-    that cannot be encoded.
+    Backpressure (the error `Exhausted`) does not occur here, because it is reported per task. Anything but a
+    `QuorateError` comes from a value that cannot be encoded.
     """
     if isinstance(error, QuorateError):
         return Submitted(key=0, error=str(error), code="invalid" if isinstance(error, Refused) else "unavailable")

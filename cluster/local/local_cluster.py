@@ -42,7 +42,7 @@ from quorate.executor.errors import needs_linux
 
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
 READY_S = 60.0
-STOP_S = 15.0  # a node's own grace is 10 s
+STOP_S = 15.0  # longer than the 10 s that a node allows for its own graceful shutdown
 POLL_S = 0.1
 LOCK_S = 90.0  # longer than one `up` takes
 
@@ -58,7 +58,8 @@ class LocalCluster:
     `up` resumes it with its original nodes, ports and settings. Only `handlers` and `kafka_config` can be changed
     later.
 
-    The nodes never roll a handler back to an older version, and a `Client()` in a handler connects to this cluster.
+    The nodes run with automatic rollback of handler versions turned off. A `Client()` that a handler creates without an
+    address connects to this cluster.
 
     Args:
         directory: Directory for the cluster's description, data and logs.
@@ -77,7 +78,8 @@ class LocalCluster:
         kafka_by_node: A separate Kafka address for each node, in node order, for use with a proxy.
         workers_by_node: A separate number of worker processes for each node, in node order, instead of `workers`.
         environment: A function that takes a node's name and returns additional environment variables for that node.
-        take_over_topics: The node setting of the same name. It applies to this start only and is not saved.
+        take_over_topics: Token that lets the nodes take over the Kafka topics of a stopped cluster, as in the node
+            setting of the same name. It applies to this start only and is not saved.
     """
 
     def __init__(
@@ -227,11 +229,11 @@ class LocalCluster:
         with self._locked():
             state = read_state(self.directory)
             running = [node for node in state["nodes"] if is_running(node)]
-            members = [process_of(node) for node in running]
-            workers = [child for member in members for child in children_of(member)]
-            for member in members:
-                send_signal(member, signal.SIGTERM)
-            still_running = await_exits(members, STOP_S)
+            node_processes = [process_of(node) for node in running]
+            workers = [child for process in node_processes for child in children_of(process)]
+            for process in node_processes:
+                send_signal(process, signal.SIGTERM)
+            still_running = await_exits(node_processes, STOP_S)
             for process in [*still_running, *workers]:
                 send_signal(process, signal.SIGKILL)
             await_exits([*still_running, *workers], 5.0)
@@ -414,7 +416,7 @@ class LocalCluster:
         # Our own broker has no authentication, so QUORATE_KAFKA_* settings for another broker would lock the nodes out.
         without_kafka = {name: value for name, value in os.environ.items() if not name.startswith(ENVIRONMENT)}
         inherited = without_kafka if state["own_broker"] else os.environ
-        # Variables instead of flags, so that a node of an earlier release can be started too.
+        # These are environment variables because a node of an earlier release would reject flags that it does not know.
         local = {"QUORATE_NO_ROLLBACK": "1", "QUORATE_API": ",".join(peer["api"] for peer in state["nodes"])}
         with (folder / "node.log").open("ab") as log:
             child = subprocess.Popen(

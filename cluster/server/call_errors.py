@@ -13,7 +13,7 @@ from quorate.cluster.values.configuration.addresses import parse_addresses
 from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Unavailable
 from quorate.consensus import ConsensusError, InvalidArgument
 
-CALL_S = 10.0  # when the caller gives no deadline
+CALL_S = 10.0  # the time allowed for a call whose caller gives no deadline
 CALL_MAX_S = 60.0  # caps the caller's deadline
 ANSWER_MARGIN_S = 0.05  # the answer must be on the wire before the caller's deadline
 
@@ -70,7 +70,8 @@ def _check_keys(request: Any, context: CallContext) -> None:
     check_count(request.keys, context)
 
 
-CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {  # by the name of the operator call
+# The validation of each administrative request that needs one, by the name of its gRPC method.
+CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {
     "AddMember": _check_member,
     "RemoveMember": _check_member,
     "SessionEnded": _check_member,
@@ -85,11 +86,14 @@ CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {  # by the name of t
 def refuse(context: CallContext, message: str) -> NoReturn:
     """Abort the call with INVALID_ARGUMENT."""
     context.abort(grpc.StatusCode.INVALID_ARGUMENT, message)
-    raise AssertionError("abort raises")
+    raise AssertionError("abort raises")  # unreachable
 
 
 def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
-    """Run `work` and turn its errors into gRPC status codes. Unexpected exceptions are logged and become INTERNAL."""
+    """Return the result of `work`, or abort the call with the gRPC status code that matches its error.
+
+    Unexpected exceptions are logged and become INTERNAL.
+    """
     try:
         return work()
     except Unavailable as error:
@@ -105,4 +109,4 @@ def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
         _log.exception("api_call_failed")
         code, message = grpc.StatusCode.INTERNAL, f"the node failed: {type(error).__name__}: {error}"
     context.abort(code, message)
-    raise AssertionError("abort raises")
+    raise AssertionError("abort raises")  # unreachable

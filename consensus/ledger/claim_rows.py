@@ -1,13 +1,15 @@
 """Stores the ledger's claims (`claim.py`): batches of first claims in bitmaps, and all others as rows.
 
-A *claim* gives one node's session the right to run a task, which an integer *key* identifies. A *row* is a claim packed
-into two integers: its attempt numbers, and its session with some flags. `Keys` is a set of keys, stored as one bitmap
-per shard.
+The *ledger* is the state that Raft replicates. There, a *claim* gives a *session* (a running node) the right to run a
+task, which an integer *key* identifies. A *row* is a claim packed into two integers. The first holds the numbers of the
+claim's attempt and of the last failed attempt, and the second holds the session and some flags.
 
-Nearly every claim is the first for its key and lasts until the key is executed, so only its session needs to be stored.
-First claims from one command go into that session's bitmap, which costs a few operations per batch instead of per key.
-Readers see them as ordinary rows. Changing such a claim turns it into a row, and snapshots contain only rows. The two
-forms are equivalent.
+`Keys` is a set of keys. The key space is split into equal ranges, called *shards*, and `Keys` is a dict from a shard's
+number to a bitmap of offsets within that shard. `has`, `union`, `intersection` and `difference` are its set operations.
+
+Nearly every claim is the first for its key and is unchanged until the task finishes, so only its session needs to be
+stored. First claims from one command go into that session's bitmap, which costs a few operations per batch instead of
+per key. Readers see them as ordinary rows. Changing such a claim turns it into a row, and snapshots contain only rows.
 
 Bitmaps are replaced, never mutated. When a key becomes a row, the row is added before its bit is removed. A concurrent
 reader that takes the bitmaps first and gives rows precedence therefore misses no key.
@@ -33,7 +35,7 @@ from quorate.consensus.ledger.sharded_bitmap import (
     union,
 )
 
-FIRST_ATTEMPT = 1  # the packed attempt numbers of a first claim: attempt 1, and no failed attempt before it
+FIRST_ATTEMPT = 1  # the first integer in the row of a first claim: attempt 1, and no failed attempt before it
 
 FirstClaims = dict[int, Keys]  # by session; sessions without first claims are omitted
 
@@ -49,17 +51,18 @@ class ClaimRows:
 
     def __len__(self) -> int:
         bitmaps = list(self._bitmaps.values())
-        return len(self._rows) + sum(len(part) for keys in bitmaps for part in keys.values())
+        return len(self._rows) + sum(len(offsets) for keys in bitmaps for offsets in keys.values())
 
     def get(self, key: int) -> Row | None:
+        """Return the row of one key, or `None` if it has no claim."""
         return self._rows.get(key) or _first_row(self._bitmaps, key)
 
     def get_all(self, keys: Sequence[int]) -> list[Row | None]:
-        """Return the row of each key, or `None`. The keys must be strictly ascending."""
+        """Like `get`, for many keys in one pass. The keys must be strictly ascending."""
         return _with_first_claims(self._bitmaps, keys, self._rows.get_all(keys))
 
     def read(self, keys: Sequence[int]) -> list[Row | None]:
-        """Return the row of each key, or `None`. Any thread may call this."""
+        """Like `get_all`, but safe to call from any thread, because it reads from copies."""
         bitmaps = dict(self._bitmaps)
         return _with_first_claims(bitmaps, keys, self._rows.read(keys))
 
@@ -77,10 +80,13 @@ class ClaimRows:
         return found
 
     def claim_first(self, session: int, keys: Keys) -> bool:
-        """Record a first claim on all keys. Return false and change nothing if any of them may have a claim."""
-        for number, part in keys.items():
-            base = number << SHARD_BITS
-            if self._rows.any_within(base + part.min(), base + part.max() + 1):
+        """Record a first claim on all keys, or return false and change nothing if any of them may be claimed already.
+
+        The test is conservative: it also fails for a row that merely lies between two of the keys in one shard.
+        """
+        for shard, offsets in keys.items():
+            shard_start = shard << SHARD_BITS
+            if self._rows.any_within(shard_start + offsets.min(), shard_start + offsets.max() + 1):
                 return False
         if any(intersection(keys, claimed) for claimed in self._bitmaps.values()):
             return False
@@ -101,7 +107,10 @@ class ClaimRows:
             del self._bitmaps[session]
 
     def change(self, changes: Sequence[Change]) -> None:
-        """Store each row, or remove it if it is `None`. The keys must be strictly ascending."""
+        """Apply `(key, row)` pairs, where a row of `None` removes the claim. The keys must be strictly ascending.
+
+        A change also replaces a first claim, so the changed keys are removed from the bitmaps.
+        """
         self._rows.change(changes)
         if self._bitmaps and changes:
             keys = from_keys([key for key, _ in changes])

@@ -40,7 +40,7 @@ class Share(NamedTuple):
 
 
 class Shares:
-    """The shares of each total. Any thread may call `of`.
+    """The shares of each total. Each total has a name. Any thread may call `of`.
 
     The table is left out of snapshots until it is first used, because version 0.1 does not know it.
     """
@@ -51,7 +51,8 @@ class Shares:
 
     def __init__(self, sessions: Sessions) -> None:
         self._sessions = sessions
-        self._names: dict[str, dict[int, Share]] = {}  # the inner dicts are replaced, never mutated
+        # The shares by the total's name, and then by session. The inner dicts are replaced, never mutated.
+        self._names: dict[str, dict[int, Share]] = {}
 
     def __len__(self) -> int:
         return len(self._names)
@@ -92,13 +93,14 @@ class Shares:
         return held
 
     def _of_open_sessions(self, shares: Mapping[int, Share]) -> dict[int, Share]:
+        """Return a copy of `shares` without those of closed sessions."""
         return {session: share for session, share in shares.items() if self._sessions.open(session)}
 
     def _forget_unused(self) -> None:
         self._names = {name: shares for name, shares in self._names.items() if self._of_open_sessions(shares)}
 
     def freeze(self) -> Iterator[bytes]:
-        """Capture the state for a snapshot. The generator defers serializing it."""
+        """Capture the state for a snapshot. Return a generator of one item, so that it is serialized only later."""
         names = dict(self._names)
         return (bytes(msgpack.packb(part)) for part in (names,))
 

@@ -1,7 +1,12 @@
 """Defines and validates the messages between nodes. An invalid message is rejected before it is handled.
 
-Every Raft message has the sender's term. A leader's messages also have a `number`, which the answer returns as `echo`
-(see `replication.py`).
+A message is a dict with a `type` and the fields that `FIELDS` lists for that type. Every Raft message has a term. A
+leader also numbers its messages (`number`), and a follower returns that number in its answer (`echo`), so that the
+leader can recognize stale answers.
+
+A node that may have lost acknowledged log entries, for example with its disk, must *catch up* with a leader. Until
+then, its vote could elect a leader that lacks committed entries. It therefore votes only for a candidate whose pre-vote
+*every* member granted. The fields `caught_up`, `only_if_all` and `unanimous` implement this rule.
 """
 
 from __future__ import annotations
@@ -10,7 +15,7 @@ from typing import Any
 
 from quorate.consensus.raft.append_check import LogEntry
 
-NUMBER_MAX = 1 << 63
+NUMBER_MAX = 1 << 63  # every integer field must be below this
 FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message type
     "append_entries": {
         "term": int,
@@ -24,10 +29,10 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
     "next_node_idx": {  # the answer to an append
         "term": int,
         "echo": int,
-        "next_node_idx": int,
-        "reset": bool,
+        "next_node_idx": int,  # the log index that the follower needs next
+        "reset": bool,  # the leader must go back to that index; always the opposite of "success"
         "success": bool,
-        "caught_up": bool,  # the sender has everything that it may ever have acknowledged
+        "caught_up": bool,  # false while the follower must catch up
     },
     "snapshot_chunk": {
         "term": int,
@@ -40,13 +45,19 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
         "data": bytes,
     },
     "snapshot_ack": {"term": int, "echo": int, "index": int, "offset": int},
+    # Asks whether the sender would be elected. "round" numbers its attempts, and is returned in the answer.
     "pre_vote": {"term": int, "round": int, "last_log_index": int, "last_log_term": int},
+    # "only_if_all": the sender must catch up, so its grant counts only if all members grant the pre-vote.
     "pre_vote_answer": {"term": int, "round": int, "granted": bool, "only_if_all": bool},
+    # "unanimous": all members granted the candidate's pre-vote.
     "request_vote": {"term": int, "last_log_index": int, "last_log_term": int, "unanimous": bool},
     "response_vote": {"term": int},
     "newer_term": {"term": int},  # the answer to a message with an older term
     "timeout_now": {"term": int},  # the leader asks its successor to campaign immediately
-    "apply_command": {"command": bytes},  # a proposal for the leader; versions after 0.1 also send "applied"
+    # A proposal for the leader. Versions after 0.1 add the optional field "applied", the proposer's applied index.
+    "apply_command": {"command": bytes},
+    # Pings are not part of Raft. "at" is the sender's clock, which the pong returns to measure the round trip.
+    # "status" is the sender's status, which is opaque here. For "hashes", see `hashes_of`.
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
     "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on

@@ -17,8 +17,8 @@ another file, from another offset or inside a payload is never accepted.
 
 Invalid bytes are either a torn write, which was never acknowledged and can be dropped, or corruption of flushed data.
 Valid records after them do not settle this, because the pages of one batch can reach the disk in any order. But a batch
-starts only after everything before it was flushed, and a seal starts a batch. The scan therefore searches on for
-markers. If it finds a valid record whose batch starts after the invalid bytes, the file is corrupt.
+starts only after everything before it was flushed, and a seal starts a batch. The scan therefore searches the rest of
+the file for markers. A valid record whose batch starts after the invalid bytes is *proof* that the file is corrupt.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ def read_header(data: bytes, kind: FileKind, *, name: str, cluster: str | None, 
 
 
 def encode_body(value: object) -> bytes:
-    """Encode a small value with its length and checksum. It never moves, so the checksum needs no seed."""
+    """Encode a small value of the identity or vote file with its length and checksum, which has no seed."""
     body = msgpack.packb(value)
     return _LENGTH_AND_CRC.pack(len(body), crc32c(body)) + bytes(body)
 
@@ -166,6 +166,7 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
     offset, size, seed = header.size_bytes, len(data), header.seed
     last_index, kind = 0, KIND_ENTRY
     unpack, header_bytes, view, append = _RECORD.unpack_from, _RECORD.size, memoryview(data), entries.append
+    # The index that the next entry must have. An entry is `(command, index, term)`.
     expected = entries[-1][1] + 1 if entries else None
     while offset + header_bytes <= size:
         length, checksum, index, term, _, marker_and_kind = unpack(data, offset)
@@ -186,7 +187,8 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
                 last_index = index
         elif kind == KIND_CUT:
             if entries:
-                del entries[max(0, index - entries[0][1]) :]
+                _, first_index, _ = entries[0]
+                del entries[max(0, index - first_index) :]
             expected = entries[-1][1] + 1 if entries else None
         elif kind != KIND_SEAL:
             raise Damaged(offset, f"its record has the unknown kind {kind}")

@@ -1,12 +1,13 @@
 """The scheduler state from which `Capacity` (`admission.py`) is computed, and the unit in which it counts work.
 
 `Capacity` says how many more tasks the executor could start. Tasks run in *runners* (worker processes), which are
-grouped into *pools*. Each pool keeps some slots, its *reserve*, for short tasks. A handler is *unknown* until enough of
-its runs have been measured, and a *lane* is a class of tasks: short or long, CPU-bound or I/O-bound.
+grouped into *pools*. A pool has a number of *slots*, each of which runs one task at a time, and keeps some of them, its
+*reserve*, for short tasks. A handler (task function) is *unknown* until enough of its runs have been measured. A *lane*
+is a class of tasks: short or long, CPU-bound or I/O-bound.
 
-Work is counted as *load*. A task that keeps its slot for a while has a load of one `SLOT`. A short task has less, so
-that a full slot means one running task plus `HORIZON_S` of work behind it. Loads are integers, so their sums never
-drift.
+Work is counted as *load*, the fraction of a slot that a task uses up. A long task uses a whole slot. Short tasks can
+share one: while one of them runs, up to `HORIZON_S` (25 ms) of work may wait behind it. For example, a slot has
+capacity for six tasks of 5 ms, so each has a load of about a sixth of a slot.
 """
 
 from __future__ import annotations
@@ -16,12 +17,13 @@ from typing import NamedTuple
 
 from quorate.executor.task import Lane
 
-SLOT = 1 << 20
-HORIZON_S = 0.025
+SLOT = 1 << 20  # the load of a whole slot; loads are integers, so that their sums have no rounding errors
+HORIZON_S = 0.025  # how much work may wait behind a running short task
 OVERHEAD_S = 0.00002  # the cost of a task that its measured run time leaves out
-BUFFERED_S_MAX = 0.1  # no task is admitted to wait behind one that takes longer
+BUFFERED_S_MAX = 0.1  # a task that takes longer uses a whole slot, so that no other task waits behind it
 
-HandlerKind = tuple[str, str]  # a handler's name, and a kind: the optional name of a subset of its tasks
+# A handler's name and a *kind*. A kind is an optional name for a subset of the handler's tasks.
+HandlerKind = tuple[str, str]
 
 
 def short_load(mean_s: float | None) -> int:
@@ -42,10 +44,11 @@ class Profile(NamedTuple):
         lane: Their lane.
         mean_s: Their mean run time, or `None` if it has not been measured.
         is_unknown: Too little is known to rule out that they are long.
-        limits: Each concurrency limit that applies, with its key in `Snapshot.loads`.
-        burst: Number of starts in a full rate bucket, or `None` without a rate limit.
+        limits: The concurrency limits that apply, each as `(key in Snapshot.loads, limit)`.
+        burst: Size of the rate limit's token bucket, or `None` without a rate limit.
         is_blocked: None of them may start, for example because of a pause.
-        batch_size: Number of tasks that share one slot and one start, or 0 if this is not a batch handler.
+        batch_size: For a handler that takes many tasks in one call, the number of tasks per call, and otherwise 0. A
+            call uses one slot and one token of the rate limit.
     """
 
     handler_kind: HandlerKind
@@ -63,14 +66,14 @@ class PoolState(NamedTuple):
     """The slots of one pool.
 
     Attributes:
-        slots: Slots that have a runner, without those of tasks that wait for other tasks.
+        slots: Number of slots that have a runner, not counting the `lent` ones.
         long_slots: Maximum number of long tasks.
         long: Number of running long tasks.
         unknown: Number of running tasks of unknown handlers.
-        probes: How many tasks of unknown handlers may run in the reserve.
+        probes: Maximum number of tasks of unknown handlers in the reserve. It is limited because they may be long.
         lent: Number of running tasks that wait for other tasks, and have lent out their slots meanwhile.
-        is_shared: It is one of the process pools whose long tasks count toward a common limit.
-        is_starting: It has no ready runner yet, and `slots` is the number that it will have.
+        is_shared: The pool shares its limit on long tasks with other process pools.
+        is_starting: The pool has no ready runner yet, and `slots` is the number that it will have.
     """
 
     slots: int
@@ -91,7 +94,8 @@ class Snapshot(NamedTuple):
         loads: Load of the tasks in runners, summed under four types of key: the handler's name, the `HandlerKind`,
             `(lane,)` and the pool. A pool's sum includes only short tasks.
         queued: Number of queued tasks for each `HandlerKind` that has any.
-        isolated: Each `HandlerKind` with queued tasks that need a process to themselves, outside their profile's pool.
+        isolated: Each `HandlerKind` that has a queued task which must run alone in a process. No more tasks of these
+            are admitted.
         tokens: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.
@@ -108,7 +112,10 @@ class Snapshot(NamedTuple):
     gathering: Mapping[HandlerKind, int] = {}
 
     def may_have_more_room_than(self, earlier: Snapshot) -> bool:
-        """Return whether anything has changed, apart from short tasks that arrived or ended."""
+        """Return whether capacity may have grown since `earlier`, so that the capacity callback should be called.
+
+        Any change counts, except in `loads` and `queued`, which change whenever a short task arrives or ends.
+        """
         return (
             self.revision != earlier.revision
             or self.is_accepting != earlier.is_accepting

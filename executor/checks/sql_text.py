@@ -1,7 +1,8 @@
-"""The SQL statements of `checks.sql`, and driver-independent inspection of connections.
+"""The SQL statements of the check `checks.sql`, and driver-independent inspection of connections.
 
-That check inserts a row with the task's key in the handler's own transaction, so that after a crash the row shows
-whether the transaction was committed. A *scope* is a name that separates clusters which share the table.
+A *check* reports whether an interrupted attempt of a task took effect. With this one, the handler (task function) calls
+`mark()`, which inserts a row with the task's *key* (its ID) in the handler's own transaction. After a crash, the row
+shows whether the transaction was committed. A *scope* is a name that separates clusters which share the table.
 
 Every value in a statement is an integer, a validated scope or a validated table name. The statements therefore need no
 placeholders, whose syntax differs between drivers. The driver matters only for detecting autocommit and SQLite, which
@@ -46,7 +47,7 @@ class SqlText:
         return f"SELECT attempt FROM {self.table} WHERE scope = '{self.scope}' AND task_key = {key:d}"
 
     def duplicate_message(self, context: Context) -> str:
-        """Return the message for `AlreadyMarked`."""
+        """Return the message of the error `AlreadyMarked`, for a task whose row exists already."""
         return f"key {context.key} is already in {self.table}: another attempt of this task committed first"
 
 
@@ -71,7 +72,7 @@ def require_transaction(connection: Any) -> None:
 
 
 def commits_itself(connection: Any) -> bool:
-    """Return whether no transaction is open and the next statement would not start one."""
+    """Return whether the next statement would autocommit: no transaction is open, and it would not start one."""
     is_in_transaction = getattr(connection, "is_in_transaction", None)
     if callable(is_in_transaction):  # asyncpg, which never starts a transaction implicitly
         return not is_in_transaction()

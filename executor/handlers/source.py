@@ -3,8 +3,8 @@
 A *runner* is a worker process, which the *fork server*, a small helper process, starts for the node. An executor can
 have many sources, such as Python modules, a version of a plugin, a jar or a C library.
 
-- Only runners load a source, so user code cannot harm the node or the fork server. Those know only the `Source` value,
-  and the node learns of its handlers from a runner's first message.
+- Only runners load a source, so user code cannot harm the node or the fork server. These two see only the `Source`
+  object, and the node learns of the source's handlers from a runner's first message.
 - Each source has its own runners. A JVM therefore runs only where jars do, and two plugins can use different versions
   of a library.
 - A source is immutable. New code is a new source with the same name and a different `version`.
@@ -15,9 +15,9 @@ worker process, and returns `RegisteredHandler` objects or raises `HandlerLoadEr
 `case`, so that other runners do not pay for them. The runner provides timeouts, measurements, output capture, leases
 and retries. Set `form` if the code needs a particular type of runner: a process, threads or an event loop.
 
-The executor does not load a remote source or start its runners. Remote workers open and close their own connections
-(`Scheduler.arrived`). Workers with the same handlers share a source, so its name and version must identify those
-handlers.
+The executor does not load a remote source or start its runners. Each remote worker connects by itself, and
+`Scheduler.arrived` then adds it as a runner. Workers with the same handlers share a source, so its name and version
+must identify those handlers.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class Source:
             raise FrameError(f"invalid description of a handler source: {fields!r:.500}") from None
 
 
-PLAIN = Source(name="modules")  # a Python source without modules, for submitted functions
+PLAIN = Source(name="modules")  # the default: a Python source without modules, which runs submitted functions
 
 
 def of_modules(modules: tuple[str, ...]) -> Source:

@@ -6,14 +6,18 @@ and *kind*, a named subset of the handler's tasks. Its input is *samples*, each 
 Short or long: tasks are short if their p95 run time is at most the *cutoff*, which the caller supplies. A single run
 that takes more than twice the cutoff is an *overrun*, and three overruns within 100 runs make the tasks long.
 
-CPU or I/O: the CPU time is compared with the time spent blocked. Comparing it with the wall time would mislead: next to
-a busy thread in the same process, pure computation shows a ratio of 0.3 and native code 0.05. A coroutine counts as
-I/O-bound until it blocks its event loop, that is, until its *steps* from one await to the next take too long.
+CPU or I/O: the CPU time is compared with the time spent blocked. The wall time would mislead, because it includes
+waiting for other threads: next to a busy thread in the same process, pure computation uses the CPU for only 30% of its
+wall time, and native code for 5%. A coroutine counts as I/O-bound until it blocks its event loop, that is, until its
+*steps* from one await to the next take too long.
 
-A label starts as provisional. It is *settled* after 50 samples, or after 10 samples that total 10 s or represent 100
-runs. Three overruns also settle it as long. It then changes with hysteresis: to long immediately, to short only after
-minutes, and between CPU and I/O only after three 30 s windows agree. The change to long is the fastest because a wrong
-"short" delays other tasks, whereas a wrong "long" delays only the handler's own.
+A label is provisional until there is enough evidence to *settle* it. That takes 50 samples, but 10 are enough once the
+handler has run for 10 s in total or 100 times (not every run of a very short handler is measured). Three overruns also
+settle the label as long.
+
+A settled label changes with hysteresis: to long immediately, to short only after minutes, and between CPU and I/O only
+after three 30 s windows agree. The change to long is the fastest because a wrong "short" delays other handlers' tasks,
+whereas a wrong "long" delays only the handler's own.
 """
 
 from __future__ import annotations
@@ -24,20 +28,20 @@ from collections.abc import Sequence
 from quorate.executor.labels.statistics import Statistics
 from quorate.executor.task import Resource, Sample
 
-SETTLED_SAMPLES = 50
-SETTLED_FEW_SAMPLES = 10
-SETTLED_FEW_S = 10.0  # long runs are more informative, and 50 of them may take an hour
-SETTLED_FEW_RUNS = 100  # runs; only very short handlers are sampled rather than measured in every run
+SETTLED_SAMPLES = 50  # this many samples always settle a label
+SETTLED_FEW_SAMPLES = 10  # this many are enough if one of the next two totals has also been reached
+SETTLED_FEW_S = 10.0  # total measured run time; waiting for 50 long runs could take an hour
+SETTLED_FEW_RUNS = 100  # total number of runs, measured or not
 
 # A run with this much CPU time delays others, so it counts as I/O-bound only if it is almost always blocked.
 HEAVY_CPU_S = 0.020
-CPU_SHARE_MAX, HEAVY_CPU_SHARE_MAX = 0.5, 0.05
+CPU_SHARE_MAX, HEAVY_CPU_SHARE_MAX = 0.5, 0.05  # an I/O-bound run has a smaller share of CPU time than this
 BLOCKED_MIN_S = 0.001  # with less blocked time, additional threads would only compete for one core
 
 OVERRUNS, OVERRUNS_AMONG = 3, 100  # 3 overruns within 100 runs make a handler long
 OVERRUN_SHARE = OVERRUNS / OVERRUNS_AMONG
-# Fewer overruns suffice while the label is provisional: they are a larger share of the runs, and there may be no slot
-# for a third run until they end.
+# While the label is provisional, two overruns make it long. There have been few runs, so two are a large share of them.
+# They may also occupy all available worker slots, so that a third run could not start until they end.
 PROVISIONAL_OVERRUNS = 2
 CALM_S, CALM_SAMPLES = 300.0, 50  # a long handler must look short (calm) for this long to become short again
 # The share of overruns that a calm period may have. It is well below `OVERRUN_SHARE`, or the label would immediately
@@ -46,7 +50,8 @@ CALM_SHARE = 0.005
 OVERRUN_EXPIRY_S = 600.0  # an overrun whose end was never reported is forgotten after this time
 UNBATCHED_S = 10.0  # tasks are not batched for this long after an overrun
 
-WINDOW_S, WINDOW_SAMPLES, WINDOWS = 30.0, 10, 3  # this many windows must agree on a change between CPU and I/O
+WINDOW_S, WINDOW_SAMPLES = 30.0, 10  # the minimum duration and number of samples of a window
+WINDOWS = 3  # this many consecutive windows must agree on a change between CPU and I/O
 
 STEP_S = 0.020  # a longer coroutine step counts as blocking the event loop
 SLOW_STEPS, SLOW_STEPS_AMONG = 2, 100  # 2 runs with such a step within 100 runs move a coroutine out of the loop
@@ -101,12 +106,13 @@ class Classifier:
         if not samples:
             self.statistics.runs += runs
             return False
-        # A sample above this limit is a new overrun, or the end of one that was recorded while unfinished.
+        # An overrun can be reported twice: by `overran` while it is still running, and here when it has ended. This
+        # limit catches both new overruns and the ends of those that `overran` has recorded.
         limit_s = min(2 * cutoff_s, self.statistics.shortest_unfinished_s)
-        long_runs = slow_steps = 0
+        possible_overruns = slow_steps = 0
         for sample in samples:
             if sample.wall_s > limit_s:
-                long_runs += 1
+                possible_overruns += 1
             if sample.step_s > STEP_S:
                 slow_steps += 1
         self._run_number += len(samples)
@@ -114,17 +120,17 @@ class Classifier:
             self._count_quick_runs(samples)
         elif slow_steps:
             self._record_slow_steps(samples)
-        if long_runs:
+        if possible_overruns:
             self._record_overruns(samples, 2 * cutoff_s, now)
         self.statistics.add(samples, runs, now)
-        return self._classify(cutoff_s, bool(long_runs))
+        return self._classify(cutoff_s, long_runs=bool(possible_overruns))
 
     def overran(self, running_s: float, now: float, cutoff_s: float) -> bool:
         """Record that an unfinished run has exceeded twice the cutoff."""
         self.statistics.start_overrun(running_s)
         self._run_number += 1
         self._note_overrun(self._run_number, now)
-        return self._classify(cutoff_s, True)
+        return self._classify(cutoff_s, long_runs=True)
 
     def tick(self, now: float, cutoff_s: float) -> bool:
         """Apply the time-based rules. Call this about once per second."""
@@ -154,6 +160,7 @@ class Classifier:
         """Return the result of `is_long_under` for each of the cutoffs."""
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
+        # The p97 counts only with enough runs. `weight` is the number of runs, with old ones counting less.
         tail_s = statistics.quantile_s(1 - OVERRUN_SHARE) if statistics.weight >= OVERRUNS_AMONG else 0.0
         return tuple(p95_s > cutoff_s or tail_s > 2 * cutoff_s for cutoff_s in cutoffs_s)
 
@@ -220,7 +227,8 @@ class Classifier:
         if to_long and not self.is_long and len(self._overruns) == OVERRUNS:
             runs_since_first_overrun = self._run_number - self._overruns[0] + 1
             # Unfinished overruns have a run number, but no sample yet.
-            self.statistics.restart(runs_since_first_overrun - self.statistics.unfinished_overruns)
+            samples_to_keep = runs_since_first_overrun - self.statistics.unfinished_overruns
+            self.statistics.restart(samples_to_keep)
         self.is_long = to_long
         self.why = why
         self._calm_since_s = None
@@ -256,7 +264,8 @@ class Classifier:
         cpu_s = (statistics.cpu_total_s - cpu_before_s) / count
         blocked_s = (statistics.blocked_total_s - blocked_before_s) / count
         observed = resource_of(cpu_s, blocked_s)
-        # A sample is exact if no other task in its process affected it. I/O needs half of the samples to be exact.
+        # A sample is *exact* if no other task in its process affected it. Trust a result of I/O-bound only if at least
+        # half of the window's samples are exact.
         if observed is Resource.IO and (statistics.exact_samples - exact_before) * 2 < count:
             observed = self.resource  # the blocked time may have been spent waiting for another thread
         self._disagreeing_windows = self._disagreeing_windows + 1 if observed is not self.resource else 0
@@ -307,7 +316,7 @@ class Classifier:
             self._quick_runs, self._quick_runs_wanted = 0, 2 * self._quick_runs_wanted
 
     def _describe_p95(self, cutoff_s: float) -> str:
-        """Describe the p95 by the highest threshold that it exceeds, or else by its bucket's upper edge."""
+        """Describe the p95 as "above twice the cutoff", "above the cutoff" or an upper bound from the histogram."""
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
         runs = round(statistics.weight)

@@ -41,7 +41,7 @@ class WorkerListener:
 
     def __init__(self, portal: OwnerThreadPortal, address: str, access: Access, *, insecure: bool = False) -> None:
         """Raise `ExecutorError` if the address is not loopback and there is neither TLS nor `insecure`."""
-        credentials = access.server()
+        credentials = access.server()  # None without TLS
         if credentials is None and not is_loopback(address) and not insecure:
             raise ExecutorError(
                 f"connections from remote workers to {address} would not be encrypted; configure certificates for the "
@@ -142,6 +142,7 @@ def _read_hello(messages: Iterator[pb.FromWorker], context: grpc.ServicerContext
         message = next(messages, None)
     finally:
         timer.cancel()
+    # "word" is the name of the protobuf `oneof` that holds the content of a message.
     if message is None or message.WhichOneof("word") != "hello":
         _refuse(context, grpc.StatusCode.INVALID_ARGUMENT, "the first message from a worker must be a hello")
     return message.hello

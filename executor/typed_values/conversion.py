@@ -152,11 +152,13 @@ class _Converter:
 
     def _converter_for(self, generic: Any, arguments: tuple[Any, ...]) -> _Converter:
         """Return the converter for the fields of a class, with its type variables and those of its bases bound."""
-        names = getattr(generic, "__parameters__", ())
-        variables = {name: (self, type_arg) for name, type_arg in zip(names, arguments, strict=False)}
+        parameters = getattr(generic, "__parameters__", ())
+        variables = {parameter: (self, type_arg) for parameter, type_arg in zip(parameters, arguments, strict=False)}
+        # The arguments of a base, such as `T` in `class Page(Base[T])`, refer to the variables of the subclass.
         subclass_converter = _Converter(self.by_alias, variables)
         for base in getattr(generic, "__orig_bases__", ()):
-            variables = {**subclass_converter._converter_for(get_origin(base), get_args(base)).variables, **variables}
+            base_converter = subclass_converter._converter_for(get_origin(base), get_args(base))
+            variables = {**base_converter.variables, **variables}
         return _Converter(self.by_alias, variables)
 
     def _union(self, value: object, members: tuple[Any, ...], path: str) -> Any:
@@ -313,12 +315,13 @@ def _annotations(target: type) -> dict[str, Any]:
 
 
 def with_default(annotation: Any, default: object) -> Any:
-    """Return the annotation of a field or parameter. A default of `None` makes it optional, as in `x: int = None`."""
+    """Return `annotation`, made optional if the default of its field or parameter is `None`, as in `x: int = None`."""
     return Union[annotation, None] if default is None else annotation  # noqa: UP007 - `|` rejects some annotations
 
 
 def resolve(annotation: object, module: str) -> Any:
     """Evaluate the postponed parts of an annotation that is written in `module`. Raises any error that it causes."""
+    # `get_type_hints` cannot evaluate a bare annotation, so attach it to a throwaway class.
     holder: Any = type("Holder", (), {"__annotations__": {"it": annotation}})
     names = vars(sys.modules[module]) if module in sys.modules else {}
     return get_type_hints(holder, names, {})["it"]

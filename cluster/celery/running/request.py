@@ -19,7 +19,8 @@ ALWAYS_NONE = ("callbacks", "chain", "chord", "errbacks", "group", "origin", "re
 class RetryCall(NamedTuple):
     """One call of `self.retry()`.
 
-    `is_additional` means that it was given new arguments and `throw=False`, so the current run continues.
+    `is_additional` means that the call had new arguments and `throw=False`. Such a retry runs in addition to the
+    current run, which continues.
     """
 
     retry: Retry
@@ -51,7 +52,8 @@ class Request:
     delivery_info: Mapping[str, Any] = field(default_factory=dict)
     headers: Mapping[str, Any] = field(default_factory=dict)
     outer_request: Request | None = None  # the request of the task that called this one in the same thread
-    has_entered_run: bool = False  # the task's function has been reached, so a further call of the task is nested
+    # Whether the task's function has been entered. After that, calling the task again is a nested call, not this run.
+    has_entered_run: bool = False
     retry_calls: list[RetryCall] = field(default_factory=list)
     owner: Any = None  # the `Task` object; `task` is its name
     last_state_update: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call

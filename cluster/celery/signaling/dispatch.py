@@ -29,7 +29,8 @@ class Signal:
         providing_args: Ignored.
         use_caching: Ignored.
         name: The signal's name.
-        difference: A warning for applications that connect to the signal.
+        difference: How the signal differs from Celery's, such as "is never sent". If set, connecting a receiver issues
+            it as a warning.
     """
 
     def __init__(
@@ -62,7 +63,7 @@ class Signal:
             warn_once(f"the signal {self.name} {self._difference}")
         identity = dispatch_uid or receiver
         with self._lock:
-            is_new = self._without(identity, sender) == self.receivers
+            is_new = self._without(identity, sender) == self.receivers  # there was nothing to remove
             if is_new:
                 self.receivers = (*self.receivers, _Connected(identity, receiver, sender))
         return receiver

@@ -38,11 +38,14 @@ WEIGHTS = {
 }
 DELAY_S = (0.5, 5.0)  # the range of the delays of delayed tasks
 CANCEL_S = 3.0  # delay of the tasks that are cancelled right after their submit
-LIMIT, LIMITED_S = 2, 0.1  # the concurrency limit, and the duration of each limited task
+LIMIT = 2  # the concurrency limit of limited tasks
+LIMITED_S = 0.1  # the duration of each limited task
 # Tasks that share an *order key* must run one at a time, in submit order.
-ORDER_KEYS, ORDERED_TASK_S = 4, 0.05  # the number of order keys, and the duration of each task that has one
+ORDER_KEYS = 4
+ORDERED_TASK_S = 0.05  # the duration of each task that has an order key
 FAILING_SHARE = 0.1  # the fraction of tasks with an order key that fail their first attempt
-BACKLOG_TASKS, BACKLOG_PER_MINUTE = 3000, 100  # submitted before the first fault, and their rate limit
+BACKLOG_TASKS = 3000  # rate-limited tasks that are submitted before the first fault, and form the *backlog*
+BACKLOG_PER_MINUTE = 100  # their rate limit
 # Some special tasks are too large to be passed between nodes in a message, and must be read from Kafka. They also fill
 # the task topic, which makes the cluster copy the waiting backlog to the end of its partitions.
 LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
@@ -85,7 +88,8 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
     name = "chaos_at_most_once" if task_type is TaskType.AT_MOST_ONCE else "chaos_append"
     arguments = encode_arguments((str(effects), task_type.value, number, work_s), {})
     if task_type is TaskType.UNIQUE:
-        # Roughly the number of unique submits so far. The set of values grows with it, so that values keep repeating.
+        # Roughly the number of unique submits so far, taking the weight as a percentage. The set of values grows with
+        # this number, so that values keep repeating.
         submits = number * WEIGHTS[TaskType.UNIQUE] // 100
         return task_type, NewTask(
             handler=name, arguments=arguments, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
@@ -104,6 +108,7 @@ def read_effects(path: Path) -> list[Effect]:
     """Parse the effects file. Some lines have a fifth column, the run's start time; otherwise `began_s` is 0."""
     if not path.exists():
         return []
+    # Without a fifth column, `began` is empty, and `float()` without an argument is 0.
     rows = (line.split() for line in path.read_text(encoding="utf-8").splitlines())
     return [
         Effect(at_s=float(at), key=int(key), number=int(number), task_type=TaskType(task_type), began_s=float(*began))

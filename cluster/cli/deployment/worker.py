@@ -22,7 +22,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.task import LogForm
 
-GRACE_S = 10.0
+GRACE_S = 10.0  # how long running tasks may continue at shutdown
 POLL_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately
 
 
@@ -100,7 +100,7 @@ def worker(
     modules = [part.strip() for part in handlers.split(",") if part.strip()]
     try:
         access = Access(ca=ca, certificate=certificate, key=key, token=read_token(token_file))
-        running = RemoteWorker(
+        remote_worker = RemoteWorker(
             node,
             modules,
             name=name,
@@ -110,17 +110,17 @@ def worker(
             task_log=log,
             worker_memory_mb=worker_memory_mb,
         )
-        running.start()
+        remote_worker.start()
     except HandlerLoadError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     except ExecutorError as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
     echo(f"worker for {node} is ready")
     try:
-        # `running.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
-        while not stop.wait(POLL_S) and not running.wait(0.0):
+        # `remote_worker.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
+        while not stop.wait(POLL_S) and not remote_worker.wait(0.0):
             pass
     except ExecutorError as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
     finally:
-        running.stop(GRACE_S)
+        remote_worker.stop(GRACE_S)

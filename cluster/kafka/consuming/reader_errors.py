@@ -14,7 +14,8 @@ from confluent_kafka import KafkaError, Message
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 
 LOG_AGAIN_S = 60.0
-FORGOTTEN_S = 90.0  # an error is forgotten after this, because a lasting one recurs within half a minute
+# An error that has not recurred for this long is considered resolved. A persistent one recurs within half a minute.
+FORGOTTEN_S = 90.0
 TRANSIENT = STALE_METADATA - {KafkaError.UNKNOWN_TOPIC_OR_PART} | {
     KafkaError._PARTITION_EOF,
     KafkaError._ALL_BROKERS_DOWN,
@@ -43,18 +44,19 @@ class ReaderErrors:
     """The errors of one consumer. `reader` names what it consumes."""
 
     def __init__(self, reader: str) -> None:
-        self._reader, self._log_s = reader, 0.0  # nothing is logged before `_log_s`
-        self._last: tuple[float, str] = (0.0, "")  # when, and the explanation
+        self._reader = reader
+        self._next_log_at = 0.0
+        self._last_error: tuple[float, str] = (0.0, "")  # its time and its explanation
 
     @property
     def trouble(self) -> str:
-        """Why nothing can be consumed and what to do about it, or "". Any thread."""
-        error_s, sentence = self._last
-        return sentence if time.monotonic() < error_s + FORGOTTEN_S else ""
+        """The explanation of the current error, with advice, or "" if there is none. Any thread may read this."""
+        occurred_at, explanation = self._last_error
+        return explanation if time.monotonic() < occurred_at + FORGOTTEN_S else ""
 
     def clear(self) -> None:
         """Forget the last error, because a request has succeeded."""
-        self._last = (0.0, "")
+        self._last_error = (0.0, "")
 
     def records(self, messages: Iterable[Message]) -> list[Message]:
         """Return the messages that are records, and note the errors among the others."""
@@ -73,9 +75,9 @@ class ReaderErrors:
         if error.code() in TRANSIENT or error.retriable():
             return
         now = time.monotonic()
-        self._last = now, self.explain(error)
-        if now >= self._log_s:
-            self._log_s = now + LOG_AGAIN_S
+        self._last_error = now, self.explain(error)
+        if now >= self._next_log_at:
+            self._next_log_at = now + LOG_AGAIN_S
             _log.error("nothing_is_read reader=%s why=%s do=%s", self._reader, error.str(), _advice(error))
 
     def explain(self, error: KafkaError) -> str:

@@ -1,8 +1,9 @@
 """Performs the I/O for tasks that must be claimed before they run, such as retries and exactly-once tasks.
 
 A *claim* is an entry in the *ledger*, the state that Raft replicates (`KeyService`), that gives one node the right to
-run a task. If an earlier attempt may have taken effect, the node first runs the task's *check*, a user's function that
-looks for that effect. When the task has finished, the node *marks* it as executed in the ledger.
+run a task, which an integer *key* identifies. If an earlier attempt may have taken effect, the node first runs the
+task's *check*, a user's function that looks for that effect. When the task has finished, the node *marks* it as
+executed in the ledger.
 
 `TaskLife` is the state machine that decides these steps, and does no I/O. This module feeds it events and carries out
 its instructions. Ledger calls go through `LedgerCalls`, and Kafka writes through `ReliableStore`. Checks and handlers
@@ -70,7 +71,7 @@ from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
 from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 
 LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
-KILL_AFTER_S = 1.0
+KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
 
 ToStore = StoreResults | StoreRetry | StoreDead
 
@@ -81,7 +82,18 @@ class ClaimedTasks:
     The caller collects the output from two lists. `runs` has the tasks that are ready for the executor. `settled` has
     the Kafka records that this node is done with, because their task is complete or must return to its queue.
 
-    `starting` counts, by handler and kind, the tasks that will need a worker slot once their claim or check is answered.
+    `starting` counts the tasks that will need a worker slot once their claim or check is answered. It is keyed by
+    handler and *kind*, an optional name for a subset of the handler's tasks.
+
+    Args:
+        keys: The ledger's API.
+        executor: Runs handlers and checks.
+        life: The state machine.
+        retrying: Decides whether and when a failed task is retried.
+        store: Writes results, retries and dead-letter records to Kafka.
+        notes: Records runs in the run history.
+        settled: The output list, which this object appends to.
+        wake: Wakes the flow thread when the ledger has answered.
     """
 
     def __init__(
@@ -96,26 +108,30 @@ class ClaimedTasks:
         *,
         wake: Callable[[], None],
     ) -> None:
-        self._prefix, self._keys, self._executor = retrying.prefix, keys, executor
+        self._prefix, self._ledger, self._executor = retrying.prefix, keys, executor
         self._retry_planner, self.store, self._run_history = retrying, store, notes
         self._settled = settled
         self._ledger_calls = LedgerCalls(keys, wake)
         self.failures = FailureLog()
         self._checks: list[Task] = []
-        self._starting: dict[int, tuple[str, str]] = {}  # the handler and kind of each key counted in `starting`
-        self.session, self._has_lease, self._lease_in_executor = 0, True, (0, 0.0)
+        self._starting_by_key: dict[int, tuple[str, str]] = {}  # the handler and kind of each task in `starting`
+        self.session = 0  # the ID under which this node holds its lease, or 0 before it has one
+        self._has_lease = True
+        self._lease_in_executor = (0, 0.0)  # the session and expiry time that were last passed to the executor
         self.life = life
         self.runs: list[Task] = []
         self.starting: Counter[tuple[str, str]] = Counter()
-        names = ("claimed", "recovered", "checked", "retried", "doubted", "done", "dead", "cancelled")
-        self.counters = dict.fromkeys((*names, "expired", "abandoned", "overtaken"), 0)
+        steps = ("claimed", "recovered", "checked", "retried", "doubted")
+        outcomes = ("done", "dead", "cancelled", "expired", "abandoned", "overtaken")
+        self.counters = dict.fromkeys((*steps, *outcomes), 0)
 
     def handle(self, event: Event, now: float) -> None:
+        """Pass an event to `TaskLife`, and carry out the instructions that it returns."""
         for instruction in self.life.handle(event, now):
             self._execute(instruction)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
-        """Process the outcomes of runs and checks of the keys in `TaskLife`."""
+        """Turn the executor's outcomes of finished runs and checks into events for `TaskLife`."""
         without_results: list[int] = []
         with_results: list[Outcome] = []
         endings: list[RunEnd] = []
@@ -180,10 +196,10 @@ class ClaimedTasks:
 
     def _check_lease(self, now: float) -> None:
         """Pass the lease to the executor, and notify `TaskLife` of a new session or a lost or regained lease."""
-        session, until = self._keys.lease()
+        session, until = self._ledger.lease()
         if (session, until) != self._lease_in_executor:
             self._lease_in_executor = session, until
-            self._executor.hold(session, until)
+            self._executor.hold(session, until)  # this session's tasks may run until then
         if not session:
             return
         if session != self.session:
@@ -207,7 +223,7 @@ class ClaimedTasks:
         """Record a run in the history. A run without a claim counts as the first attempt."""
         record = self.life.record(key)
         if record is not None:
-            attempt, _ = self.life.holds(key)
+            attempt, _session = self.life.holds(key)  # the attempt is 0 without a claim
             self._run_history.note(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
 
     def _send_checks(self) -> None:
@@ -229,10 +245,10 @@ class ClaimedTasks:
             case ClaimAnswered():
                 self._release_slots(event.keys)
                 # Many keys share one answer object, so the answers are counted by identity.
-                answers = distinct(event.answers)
+                answers_by_id = distinct(event.answers)
                 for answer_id, count in Counter(map(id, event.answers)).items():
-                    kind = answers[answer_id].kind
-                    counters["claimed"] += count * (kind in TAKEN)
+                    kind = answers_by_id[answer_id].kind
+                    counters["claimed"] += count * (kind in TAKEN)  # the claim was granted
                     counters["recovered"] += count * (kind is ClaimKind.RECOVER)
             case MarkAnswered():
                 overtaken = event.answers.count(ExecuteAnswer.OVERTAKEN)
@@ -248,13 +264,15 @@ class ClaimedTasks:
 
     def _reserve_slots(self, tasks: Iterable[Task]) -> None:
         """Count these tasks in `starting`."""
-        queues = {task.seq: (task.handler, task.kind) for task in tasks}
-        self._starting |= queues
-        self.starting.update(queues.values())
+        # `seq` is the task's key, also if the `Task` stands for its check.
+        added = {task.seq: (task.handler, task.kind) for task in tasks}
+        self._starting_by_key |= added
+        self.starting.update(added.values())
 
     def _release_slots(self, keys: Iterable[int]) -> None:
         """Stop counting these keys in `starting`. Keys that were not counted are ignored."""
-        self.starting -= Counter(filter(None, map(self._starting.pop, keys, repeat(None))))
+        removed = map(self._starting_by_key.pop, keys, repeat(None))  # `pop(key, None)` for each key
+        self.starting -= Counter(filter(None, removed))
 
     def _execute(self, instruction: Instruction) -> None:
         match instruction:
