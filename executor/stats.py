@@ -25,7 +25,7 @@ class LaneStatistics:
         backlog_s: Estimated total run time of the queued tasks in seconds, not divided by the number of slots.
         mean_s: Mean run time of recent tasks, in seconds.
         median_wait_s: Median time that recent tasks spent in the queue, in seconds.
-        waits_since_s: The earliest `Task.stored_s` among the queued tasks, or 0 if there is none.
+        waits_since_s: The `time.monotonic` time at which the oldest queued task was stored, or 0 if there is none.
     """
 
     queued: int
@@ -49,7 +49,7 @@ class HandlerStatistics:
         mean_blocked_s: Mean time spent blocked on I/O, locks or sleep.
         mean_run_queue_s: Mean time spent waiting for a core.
         mean_io_s: Mean time spent in `Context.io` blocks.
-        mean_memory_bytes: Mean of `Sample.memory_bytes`.
+        mean_memory_bytes: Mean change in the process's resident memory during a run.
     """
 
     count: int

@@ -195,7 +195,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     # Simulates clock and disk faults inside each node's processes.
     machines = Machines(folder / "machines", [f"node{number + 1}" for number in range(run_config.nodes)])
     workers = run_config.settings.workers or 1
-    special = f"node{run_config.nodes}"  # the only node with the handler `chaos_special`
+    special_node = f"node{run_config.nodes}"  # the only node with the handler `chaos_special`
     cluster = LocalCluster(
         folder,
         run_config.nodes,
@@ -211,7 +211,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
         environment=lambda name: {
             **machines.environment(name),
             **environment_of(run_config.settings),
-            SPECIAL_VARIABLE: "1" if name == special else "",
+            SPECIAL_VARIABLE: "1" if name == special_node else "",
         },
     )
     nodes = cluster.plan()["nodes"]
@@ -240,7 +240,7 @@ def _inject_faults(
     began, faults = time.monotonic(), []
     for planned in run_config.plan():
         time.sleep(max(0.0, began + planned.at_s - time.monotonic()))
-        if submitter.refused:
+        if submitter.refused:  # a submit was permanently refused, so the load has stopped
             break
         faults += _unexpected_exits(sandbox)
         names = _target_nodes(planned, kinds[planned.kind], sandbox)
@@ -292,13 +292,12 @@ def _inject_with_maintenance(
     """Inject a fault while its planned maintenance, if any, runs in another thread."""
     if planned.maintenance is None:
         return _inject(planned, kind, names, sandbox)
+    maintained_node = sandbox.names[planned.maintained]
     with ThreadPoolExecutor(1, "chaos-maintenance") as operator:
-        maintenance = operator.submit(maintain, planned.maintenance, sandbox.names[planned.maintained], sandbox)
+        maintenance = operator.submit(maintain, planned.maintenance, maintained_node, sandbox)
         began_s = time.time()
         # This placeholder is returned if the fault is skipped, so that the maintenance is still recorded.
-        injected = InjectedFault(
-            kind=NO_FAULT, names=(sandbox.names[planned.maintained],), began_s=began_s, ended_s=began_s
-        )
+        injected = InjectedFault(kind=NO_FAULT, names=(maintained_node,), began_s=began_s, ended_s=began_s)
         try:
             with suppress(TargetUnavailable):
                 injected = _inject(planned, kind, names, sandbox)
@@ -354,7 +353,7 @@ def _await_recovery(
             if not is_settled(task_type, states.get(key, TaskState.UNKNOWN))
         ]
         explained = _explain(client, unsettled[:EXPLAINED_MAX])
-        fired = end_schedule(client, effects, max(deadline, time.monotonic() + CLIENT_TIMEOUT_S))
+        schedule_firings = end_schedule(client, effects, max(deadline, time.monotonic() + CLIENT_TIMEOUT_S))
     sandbox.orders.end(partial(read_effects, effects), deadline)
     return History(
         accepted=submitter.accepted,
@@ -366,7 +365,7 @@ def _await_recovery(
         refused=submitter.refused,
         faults=faults,
         recovery_timeout_s=RECOVERY_TIMEOUT_S,
-        fired=fired,
+        fired=schedule_firings,
         cancelled=submitter.cancelled,
         committed=sandbox.orders.committed,
         rolled_back=sandbox.orders.rolled_back,

@@ -43,7 +43,7 @@ from quorate.consensus import ConsensusError
 from quorate.executor.errors import ExecutorError
 
 FILES = Path(__file__).parent / "page"
-BODY_BYTES_MAX = 1_000_000  # per action; enough for the keys of a fully selected page
+BODY_BYTES_MAX = 1_000_000  # per action; enough for the IDs of all tasks that can be selected on one page
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

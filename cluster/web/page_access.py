@@ -16,7 +16,7 @@ from starlette.requests import cookie_parser
 from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_of
 
 COOKIE = "quorate_token"
-SCHEME = "bearer"
+BEARER_SCHEME = "bearer"
 LOCAL_NAMES = ("localhost", "127.0.0.1", "::1")
 PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip")
 
@@ -88,7 +88,7 @@ class PageAccess:
 
     def _anonymous(self, headers: Mapping[str, str], address: str, http_version: str) -> Visitor | Refusal:
         """Decide about a request when no tokens are configured."""
-        # Proxy headers cannot excuse an unknown host name, because a page that rebinds its name can send them too.
+        # Refuse an unknown host name even with proxy headers, because a DNS rebinding attack can send those too.
         if self._is_local and _host_name(headers.get("host", "")) not in self._host_names:
             why = (
                 "this port is local to its machine: open it as localhost or 127.0.0.1, or, behind a reverse proxy, "
@@ -109,7 +109,7 @@ def is_https(scheme: str, headers: Mapping[str, str]) -> bool:
 def _token(headers: Mapping[str, str]) -> str:
     """Return the bearer token, or else the token in the cookie, or ""."""
     scheme, _, token = headers.get("authorization", "").partition(" ")
-    if scheme.lower() == SCHEME:
+    if scheme.lower() == BEARER_SCHEME:
         return token.strip()
     # Browsers send the cookie with the longest path first, but the parser keeps the last of each name.
     cookies = reversed(headers.get("cookie", "").split(";"))

@@ -2,9 +2,9 @@
 
 A *link* is an established connection between two Raft nodes, and each pair of nodes has at most one.
 
-The dialing node sends a hello, the other answers with a welcome or a refusal with a reason, and the first confirms. The
-accepting node keeps its existing link until the confirmation arrives, so a handshake that loses a race or never
-finishes cannot disturb a working link.
+The dialing node sends a hello. The accepting node answers with a welcome, or with a refusal that gives a reason. The
+dialing node then confirms the welcome. The accepting node keeps its existing link until the confirmation arrives, so a
+handshake that loses a race or never finishes cannot disturb a working link.
 
 If two nodes dial each other simultaneously, the one with the greater ID refuses the other's hello as *crossed*, and the
 other abandons its own attempt. Neither starts to dial while its own welcome is unconfirmed, so exactly one of the two
@@ -21,8 +21,8 @@ from typing import Any
 from quorate.consensus.transport.frames import FrameError
 
 PROTOCOL_MIN = 1
-PROTOCOL_MAX = 2  # 1: Quorate 0.1 and 0.2
-MESSAGES_PROTOCOL = 2  # the first with application messages; its nodes also know every built-in opcode
+PROTOCOL_MAX = 2  # Quorate 0.1 and 0.2 speak protocol 1
+MESSAGES_PROTOCOL = 2  # from this protocol on, nodes accept application messages and know all built-in commands
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255
 DETAIL_CHARACTERS_MAX = 300

@@ -1,8 +1,9 @@
 """Encodes arguments and results as msgpack with extension types. Decoding never runs code from the data.
 
 The supported types are None, bool, int (64 bits), float, str, bytes, list, tuple (decoded as a list), dict with str or
-int keys, aware datetime, date, Decimal and UUID, and values that equal one of these. Return values may also have a few
-other types, which `plain_values.py` converts. Any other type raises a PayloadError that says where in the value it is.
+int keys, aware datetime, date, Decimal and UUID. `equal_value` converts a value that equals one of these, such as an
+`IntEnum` member. In return values, `nearest_value` also converts a few other types, such as a set to a list. Any other
+type raises a PayloadError that says where in the value it is.
 
 An argument may also contain a *model*: a dataclass or pydantic instance. A model is sent as a plain map, and the worker
 rebuilds it from the handler's annotation. An argument that contained a model is called *typed*.

@@ -3,7 +3,8 @@
 `runners/messages.py` has already validated each message, so any exception here is a bug in the executor.
 
 A task is *abandoned* if its thread or coroutine could not be stopped and keeps running. If it has a *lease*, a
-time-limited right to run on this node, it must certainly stop before it can run elsewhere, so its runner is retired.
+time-limited right to run on this node, it must not run elsewhere until it is known to have stopped. Its runner is
+therefore *retired*: it finishes its other tasks, and then its process ends.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ class MessageDispatch:
                     abandoned=message.abandoned,
                 )
             case TasksAbandoned(rows=rows):
-                if self._outcomes.abandoned(runner_number, rows, now):
+                has_leased_task = self._outcomes.abandoned(runner_number, rows, now)
+                if has_leased_task:
                     self._scheduler.retire(runner_number, WHY_RETIRED, now)
             case AbandonedStopped(numbers=numbers):
                 self._outcomes.abandoned_stopped(runner_number, numbers)

@@ -42,7 +42,7 @@ class RegisteredHandler:
         check: The callable that reports whether a task's side effect has happened, if the handler has one.
         foreign: For a handler that is not written in Python, the functions that interrupt it and call its check.
         converts_all: Whether plain arguments are converted to their annotated types too.
-        checked: For a check, the handler that it belongs to.
+        checked: If this entry represents a check, the handler that the check belongs to.
     """
 
     declaration: Handler
@@ -181,7 +181,7 @@ def handler(
             )
         if batch is not None:
             require_list_parameter(handler_name, signature)
-        parsed_check, terms = read_check(
+        parsed_check, check_terms = read_check(
             handler_name, check, when=check_when, timeout_s=check_timeout_s, settle_s=settle_s
         )
         declaration = Handler(
@@ -198,7 +198,7 @@ def handler(
             recycle_after=recycle_after,
             retry=retry,
             finishes_when_cancelled=finishes_when_cancelled,
-            check=terms,
+            check=check_terms,
             parameters=parameters_of(target) if batch is None else ANY_PARAMETERS,
             batch=batch,
             module=getattr(target, "__module__", None) or "",

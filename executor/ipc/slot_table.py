@@ -12,8 +12,9 @@ runner writes the last number that it started, and the node writes the lease and
 bytes and is written atomically.
 
 The order of writes matters. The start time is written before the number, so a reader may see an old number with a newer
-start, but never overestimates a run time. A new lease is written as expiry 0, lease, expiry, and a reader checks the
-lease before and after reading the expiry. A new lease's expiry is therefore never applied to the old lease.
+start, but never overestimates a run time. To change the lease, the node clears the expiry, writes the new lease, and
+then writes the new expiry. A reader checks the lease before and after reading the expiry. A new lease's expiry is
+therefore never applied to the old lease.
 """
 
 from __future__ import annotations

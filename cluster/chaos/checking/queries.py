@@ -26,7 +26,8 @@ BROKER_DEATH_S = 2.0
 def keys_at_risk(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFault]) -> set[int]:
     """Return the keys that a broker failover may have lost.
 
-    Tasks with an idempotency key or an order key are safe, because they are replicated before they are acknowledged.
+    Tasks with an idempotency key, or with an order key that makes them run in submit order, are safe, because they are
+    replicated before they are acknowledged.
     """
     failover_times = [fault.began_s for fault in faults if fault.may_lose]
     return {

@@ -6,7 +6,7 @@ run.
 
 from __future__ import annotations
 
-import json as json_text
+import json as json_text  # `json` is the name of the command's option
 import secrets
 import shutil
 import signal
@@ -151,7 +151,7 @@ def chaos(
         page = write_report(folder, result)
         if log is not None:
             add_run(log, result)
-    except (KeyboardInterrupt, Refused) as error:  # the folder holds nothing that explains these
+    except (KeyboardInterrupt, Refused) as error:  # the run's files are of no use in diagnosing these
         if keep is None:
             shutil.rmtree(folder, ignore_errors=True)
         raise error_exit(str(error) or "interrupted", EXIT_NOT_RUN) from None
@@ -202,6 +202,7 @@ def _folder(keep: Path | None) -> Path:
 
 
 def _print_plan(run_config: RunConfig, as_json: bool) -> None:
+    """Print the planned faults. A fault's `places` are the indexes of the nodes that it targets."""
     names = [f"node{index + 1}" for index in range(run_config.nodes)]
     planned = [
         {

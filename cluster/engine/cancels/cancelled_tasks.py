@@ -21,7 +21,7 @@ from quorate.cluster.engine.tables.cancels import KEYS_MAX, CancelRequest, Cance
 
 STOP_WAIT_S = 0.5  # the longest wait for a task to stop; a handler that does not catch the interrupt needs milliseconds
 
-# Returns the given keys that are in flight on this node, each with whether it is running or queued in the executor.
+# Returns the given keys that are in flight on this node, each with True if the executor has it (running or queued).
 InFlightLookup = Callable[[Iterable[int]], Mapping[int, bool]]
 
 

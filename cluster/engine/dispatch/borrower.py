@@ -62,8 +62,8 @@ class Borrower:
     Requests are numbered from `first_number`, which must differ between processes.
 
     Attributes:
-        asks: Unanswered requests by number, with their peers and deadlines.
-        woken: An ordered set of the queues that may be asked for now. The caller clears it.
+        asks: The unanswered requests by number, each as `(peer, request, deadline)`.
+        woken: An ordered set of the queues with new offers, which the caller may now `ask` for. The caller clears it.
     """
 
     def __init__(self, first_number: int) -> None:
@@ -100,9 +100,13 @@ class Borrower:
 
         Return the number requested and the message to send, or None if no node can be asked.
         """
-        busy = Counter(peer for peer, _, _ in self.asks.values())
+        pending = Counter(peer for peer, _, _ in self.asks.values())
         offered, peer = max(
-            ((offers.get(queue, 0), peer) for peer, offers in self._offers.items() if busy[peer] < ASKS_PER_PEER_MAX),
+            (
+                (offers.get(queue, 0), peer)
+                for peer, offers in self._offers.items()
+                if pending[peer] < ASKS_PER_PEER_MAX
+            ),
             default=(0, ""),
         )
         if not offered:

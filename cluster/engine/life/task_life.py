@@ -1,43 +1,49 @@
-"""The state machine that takes a claimed task from record to completed offset, under all three guarantees.
+"""The state machine that takes a claimed task from its Kafka record to a completed offset.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. A record is *completed*
-when its offset may be committed, and *given back* when it is to be dispatched again.
+A task's *key* is its integer ID. Before the task runs, the node *claims* the key in the *ledger*, the state that Raft
+replicates. The claim gives the node's *session*, its leased membership, the right to run one attempt. When the task has
+finished, with any outcome, the node *marks* the key as executed. The normal sequence is:
 
-The words in capitals are the ledger's answers to a claim:
+    record arrives -> claim -> run -> store the result, if any -> mark -> complete
 
-    record --> claim -> GO ------> run            exactly-once: check first, unless this is an undisturbed first run
-                     -> RECOVER -> check          exactly-once: an earlier attempt may have taken effect
-                                -> run            at-least-once
-                                -> store as dead  at-most-once: "abandoned"
-                                -> store a retry  after two node deaths, to run in isolation; dead after the third
-                     -> RESOLVED -> run           an operator confirmed that no earlier attempt took effect
-                     -> HELD ----> give back
-                     -> STALE, EXECUTED -> complete
-    check -> done -> mark;   not done -> run;   unknown -> check again, finally in doubt -> give back
-    run --> succeeded -> store the result? -> mark -> complete
-        --> failed ----> store the retry -> fail -> complete;   no retry left: store as dead -> mark -> complete
-        --> lost ------> like failed, but uncounted;   at-most-once: store as dead -> mark "abandoned" -> complete
-        --> returned --> release -> give back
-        --> expired ---> mark -> complete;   after an earlier attempt: store as dead -> mark -> complete
+Every record leaves in one of two ways, exactly once. It is *completed*, so that its offset may be committed, or it is
+*given back* to be dispatched again. Each step waits for the event that confirms the previous one. So wherever a node
+fails, either the record is delivered again, its retry is stored, or its key is marked. `TaskLife._transitions` maps
+each state and event to the next step.
 
-Each step waits for the event that confirms the previous one. Wherever a node fails, either the record is delivered
-again, its retry is stored, or its key is executed. A run starts only under a claim of the current session.
-`_transitions` maps each state and event to a step. An event that is invalid in the current state is recorded and
-ignored.
+The ledger answers a claim in one of these ways:
 
-If the ledger reports that the task has lost its claim (an overtaken mark, or a refused `fail`), the key is claimed
-again, and that answer decides what happens. Completing the record instead would lose the task if the other session has
-since ended. A cancelled task follows the same steps, but is marked as cancelled where it would otherwise run.
+    GO        Granted. Run the task.
+    RECOVER   Granted, but an earlier attempt may have taken effect. An at-least-once task runs again, an at-most-once
+              task is dead-lettered, and an exactly-once task is checked first (see below).
+    RESOLVED  Granted, and an operator has confirmed that no earlier attempt took effect. Run the task.
+    HELD      Refused, because an open session holds the key or an operator must decide. Give the record back.
+    STALE     Refused, because the key has moved on to a later attempt. Complete the record.
+    EXECUTED  Refused, because the key is already marked. Complete the record.
 
-Every record that arrives is either completed or given back, exactly once.
+A *check* is a handler's function that reports whether an earlier attempt took effect. If it did, the key is marked, and
+if it did not, the task runs. If the check keeps answering "unknown", the task is *in doubt*: its record is given back
+until an operator decides.
 
-Each key has one task, and further records of the key (*duplicates*) wait for the first. If the key is executed, they
-all complete with it. Otherwise only those with the same `after` do, and the next one is claimed separately, because a
-retry record can arrive before the `fail` of its attempt is answered.
+`run_rules.py` chooses the steps after an unsuccessful run. These are the main cases:
 
-Undisturbed first runs of at-least-once tasks take the fast path instead (`fast_path.py`), at a third of the cost.
+    failed, will be retried   store a retry record -> end the claim as failed (`Steps.fail`) -> complete
+    failed permanently        store a dead-letter record -> mark -> complete
+    never started             release the claim -> give back
+
+Some tasks deviate from these sequences:
+
+- If the ledger reports that a task has lost its claim, the key is claimed again, and that answer decides what happens.
+  Completing the record instead would lose the task if the session that took over the key has since ended.
+- A cancelled task is marked as cancelled where it would otherwise run.
+- A task that was in flight during two node deaths is a *suspect*: it may have caused them. It waits for its turn before
+  it is claimed (`isolation.py`).
+- The first run of an at-least-once task normally needs no claim, and takes a third of the cost in `fast_path.py`. The
+  task moves here if that run fails or its partition is handed over. Until it gets a claim, its `attempt` is 0.
+
+Each key has one task here, and further records of the key (*duplicates*) wait for the first. If the key is executed,
+they all complete with it. Otherwise only the records for the same attempt do, and the next record is claimed
+separately. That record may be the task's retry, which can arrive before the ledger has answered `Steps.fail`.
 """
 
 from __future__ import annotations
@@ -91,9 +97,9 @@ class TaskLife:
     """The claimed tasks in flight on this node, by key.
 
     Attributes:
-        overtaken: The number of marks that were refused because the key had been claimed again. Each is a possible
-            double effect, which the ledger lists.
-        stray_count: The number of ignored events.
+        overtaken: The number of marks that were refused because the key had been claimed again. Each of these tasks
+            may have taken effect twice, and the ledger lists them.
+        stray_count: The number of events that were ignored because they were invalid in their task's state.
         strays: The most recent ignored events.
     """
 
@@ -108,7 +114,7 @@ class TaskLife:
         self.strays: deque[Stray] = deque(maxlen=STRAYS_KEPT)
         self._transitions: Mapping[tuple[State, type], Callable[[ClaimedTask, Any], None]] = {
             (State.CLAIMING, ClaimAnswered): self._claim_answered,
-            (State.SETTLING, Tick): self._check_is_due,
+            (State.SETTLING, Tick): self._check_is_due,  # a settling task is waiting for the time of its check
             (State.CHECKING, CheckAnswered): self._rules.checked,
             (State.RUNNING, ClaimAnswered): self._claimed_while_running,
             (State.RUNNING, RunsSucceeded): self._rules.succeeded,
@@ -143,7 +149,7 @@ class TaskLife:
         return self._store.undisturbed.get(key) if task is None else task.state
 
     def history(self, key: int) -> tuple[str, ...]:
-        """Return the task's recent events, each with its state at the time. A task on the batch shortcut has none."""
+        """Return the task's recent events, each with its state at the time. Events handled by `Batches` are omitted."""
         task = self._store.tasks.get(key)
         return () if task is None else tuple(f"{state.value}: {event}" for state, event in task.history)
 
@@ -168,12 +174,14 @@ class TaskLife:
 
     def next_due(self) -> float | None:
         """Return when to send the next `Tick`."""
-        due, until = self._store.timers.next_due(), self._store.isolation.exclusive_until
-        return until if due is None else due if until is None else min(due, until)
+        next_timer, isolation_end = self._store.timers.next_due(), self._store.isolation.exclusive_until
+        if next_timer is None:
+            return isolation_end
+        return next_timer if isolation_end is None else min(next_timer, isolation_end)
 
     @property
     def is_isolating(self) -> bool:
-        """Whether the node should dispatch nothing now, so that a possible node killer runs alone. Any thread."""
+        """Whether the node should dispatch nothing now, so that a suspect runs alone. Safe to read from any thread."""
         return self._store.isolation.exclusive_until is not None
 
     def check_invariants(self) -> None:
@@ -182,7 +190,8 @@ class TaskLife:
     def handle(self, event: Event, now: float) -> list[Instruction]:
         """Apply an event, and return the instructions that follow from it.
 
-        `Batches` advances the *undisturbed* tasks, to which nothing unusual has happened, and returns the others.
+        Most tasks are *undisturbed*: they follow the normal sequence. `Batches` advances those together, and returns
+        the others, which go through the transition table one by one.
         """
         self._store.now, self._steps.out = now, InstructionBuffer()
         match event:
@@ -224,7 +233,7 @@ class TaskLife:
                 self._store.is_fast_path_busy = event.is_busy
             case _:
                 assert_never(event)
-        # Any event may have made room for a suspect, a task that may have killed its node.
+        # Any event may have made room for a waiting suspect.
         while (suspect := self._store.isolation.admit(now, self._store.is_busy)) is not None:
             self._steps.claim(self._store.tasks[suspect])
         return self._steps.out.instructions(self._store.session)
@@ -272,12 +281,13 @@ class TaskLife:
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
                 if answer.session != store.session:
                     steps.claim_again(task)  # the claim was lost with its session, and the next claim recovers it
-                # A run without a claim has failed, and was claimed to record that.
                 elif isinstance(task.pending, RunEnd):
+                    # The task failed on the fast path, and was claimed only so that the failure can be recorded.
                     ended, task.pending, task.state = task.pending, None, State.RUNNING
                     self._rules.ended(task, ended)
                 elif task.record.is_suspect and task.is_recovered and not task.lost_attempts:
-                    # It is not to blame, but after a release the next owner could not tell that from a death.
+                    # The suspect's previous claim ended without a node death. If this claim were released, the next
+                    # owner would count that as a death, so store a retry that records the unchanged number of deaths.
                     steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=task.record.deaths)
                 elif store.is_leaving(task) or not store.is_leased:
                     steps.release(task)
@@ -286,24 +296,31 @@ class TaskLife:
             case ClaimKind.HELD if answer.session == store.session and not is_doubted:
                 self._orphaned(task, answer)
             case ClaimKind.HELD:
-                steps.drop(task)  # the record waits in its owner's index until the key is free
+                steps.drop(task)  # give the record back; the partition's owner keeps it until the key is free
             case ClaimKind.STALE:
-                steps.finish(task, is_final=False)
+                steps.finish(task, is_final=False)  # complete only the records for this attempt
             case ClaimKind.EXECUTED:
-                steps.finish(task, is_final=True)
+                steps.finish(task, is_final=True)  # complete all records of the key
 
     def _orphaned(self, task: ClaimedTask, answer: ClaimAnswer) -> None:
-        """End this session's claim whose answer was lost. Its run never started, and no other session would end it."""
+        """End an orphaned claim: one that this session was granted earlier, but whose answer was lost.
+
+        No run started under that claim, and no other session would ever end it.
+        """
         task.attempt, task.session = answer.attempt, answer.session
         task.claims += 1
-        if task.record.after >= answer.attempt:  # this record is the retry of that attempt
+        # A retry record's `after` is the number of the attempt that failed before it.
+        if task.record.after >= answer.attempt:  # this record is the retry of the orphaned attempt
             self._steps.fail(task)
         else:
             self._steps.release(task)
             task.is_orphaned = task.state is State.RELEASING
 
     def _claimed_while_running(self, task: ClaimedTask, detail: tuple[ClaimAnswer, bool]) -> None:
-        """Handle the claim of a run that started without one. It is at-least-once, so it may continue if refused."""
+        """Handle the answer to a claim for a run that started on the fast path, without a claim.
+
+        The task is at-least-once, so its run may continue even if the claim is refused.
+        """
         (answer, is_doubted), store = detail, self._store
         if not task.is_claiming:
             return
@@ -317,6 +334,7 @@ class TaskLife:
                 task.attempt, task.session = answer.attempt, answer.session  # the answer to an earlier claim was lost
             case ClaimKind.HELD | ClaimKind.STALE | ClaimKind.EXECUTED:
                 task.is_superseded = True
+        # If the run ended while the claim was unanswered, handle its failure or result now.
         pending, task.pending = task.pending, None
         match pending:
             case RunEnd():
@@ -333,32 +351,40 @@ class TaskLife:
         self._steps.mark(task, task.outcome)
 
     def _retry_stored(self, task: ClaimedTask, _: None) -> None:
-        if task.attempt:
+        if task.attempt:  # the task has a claim, which must end before the retry can be claimed
             self._steps.fail(task)
         else:
             self._steps.finish(task, is_final=False)
 
     def _marked(self, task: ClaimedTask, answer: ExecuteAnswer) -> None:
+        """Complete the task's records, unless the ledger refused the mark as `OVERTAKEN`."""
         if answer is not ExecuteAnswer.OVERTAKEN:
             self._steps.finish(task, is_final=True)
             return
         self.overtaken += 1
         if task.attempt:
             self._steps.claim_again(task)
-        else:  # the session was closed, but an at-least-once run can be marked under the current one
+        else:  # the session was closed, but a run without a claim can be marked under the current session
             self._steps.mark(task, task.outcome)
 
     def _failed(self, task: ClaimedTask, is_own: bool) -> None:
-        """Finish the record if its attempt is now recorded as failed. Otherwise claim again to learn its state."""
+        """Complete the record if its attempt is now recorded as failed. Otherwise claim again to learn the key's state.
+
+        `is_own` means that this session still held the claim that it asked to end.
+        """
         if is_own and task.attempt > task.record.after:
             self._steps.finish(task, is_final=False)
         else:
             self._steps.claim_again(task)
 
     def _released(self, task: ClaimedTask, _: None) -> None:
-        # The lost answer may have been a recovery. Giving the record back would forget the node deaths before it.
-        is_orphaned, task.is_orphaned = task.is_orphaned, False
-        (self._steps.claim_again if is_orphaned else self._steps.requeue)(task)
+        if task.is_orphaned:
+            # The orphaned claim's lost answer may have been RECOVER. Keep the task here, because giving its record
+            # back would lose count of the node deaths before that claim.
+            task.is_orphaned = False
+            self._steps.claim_again(task)
+        else:
+            self._steps.requeue(task)
 
     def _doubted(self, task: ClaimedTask, is_doubted: bool) -> None:
         if is_doubted:

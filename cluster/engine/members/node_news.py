@@ -1,9 +1,11 @@
-"""The status that each node sends to the others every second, outside the Raft log.
+"""Encodes and decodes `NodeNews`, the status that each node sends to the others every second, outside the Raft log.
 
-It is JSON, so that neighboring versions can ignore what they do not know. Its size is bounded: a busy node reports only
-its oldest tasks, its newest progress and its largest queues by name.
+The status is JSON, so that during a rolling upgrade a node can ignore the fields that it does not know. Its size is
+bounded: a busy node reports only its oldest tasks and its newest progress reports. It lists the task counts of its
+largest queues individually, and adds up the rest.
 
-A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`.
+A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`. A node's
+*executor* runs its tasks.
 """
 
 from __future__ import annotations
@@ -21,7 +23,9 @@ from quorate.cluster.values.task import ProgressView
 KEYS_MAX = 500  # 10 kB per second to each peer
 PROGRESS_MAX = 100
 HANDLERS_MAX = 1000
-PARAMETERS_CHARACTERS_MAX = 20_000  # for all handlers together; a handler that is left out accepts any call
+# Bounds `parameters` and `modules`, each for all handlers together. If a handler's parameters are left out, the other
+# nodes accept any arguments for it.
+PARAMETERS_CHARACTERS_MAX = 20_000
 NOTE_CHARACTERS_MAX = 100
 COUNTS_BYTES_MAX = 100_000
 _NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)
@@ -32,20 +36,21 @@ class NodeNews:
     """One node's status.
 
     Attributes:
-        api: The address of its API.
-        lanes: Its slots and mean run time by lane.
-        in_flight: The keys that are running or queued in its executor.
-        handlers: The handlers that it can run.
-        absent: The handlers that its remote workers had before its restart.
-        parameters: The handlers' parameters, where known.
-        modules: The modules that define them.
-        run_s: Their mean run times, where measured.
+        api: The address of the node's API.
+        lanes: The number of worker slots and the mean run time, by lane.
+        in_flight: The keys of the tasks that are running or queued in the node's executor.
+        progress: The progress that tasks have reported, by key.
+        handlers: The names of the handlers that the node can run.
+        absent: The handlers of remote workers that have not reconnected since the node restarted.
+        parameters: The parameter list of each handler, where known.
+        modules: The module that defines each handler.
+        run_s: The mean run time of each handler, where measured.
         running: The number of running tasks of each handler that has any.
-        max_running: The concurrency limits that those handlers declare.
-        max_rate: The rate limits that its handlers declare, in starts per second.
-        index: The unfinished tasks in the partitions that it owns.
-        delayed: The number of delayed tasks in the cluster. Only the leader reports it.
-        has_waiters: Whether a caller has recently waited on it for a task to finish.
+        max_running: The declared concurrency limits of the handlers in `running`.
+        max_rate: The declared rate limits, by handler, in starts per second.
+        index: A summary of the node's index of the unfinished tasks in its Kafka partitions.
+        delayed: The number of delayed tasks in the cluster. Only the leader reports this.
+        has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
     """
 
     name: str = ""
@@ -67,7 +72,11 @@ class NodeNews:
 
 
 def encode_news(news: NodeNews) -> bytes:
-    """Encode a status. The "reads" field of version 0.2 is left out, so that such nodes forward no tasks here."""
+    """Encode a status as JSON.
+
+    A node of Quorate 0.2 forwards tasks to peers whose status has a "reads" field. That field is deliberately not
+    written, so that no tasks are forwarded here.
+    """
     index = news.index
     data = {
         "name": news.name,
@@ -76,8 +85,8 @@ def encode_news(news: NodeNews) -> bytes:
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "absent": list(news.absent[:HANDLERS_MAX]),
-        "parameters": _bounded(news.parameters),
-        "modules": _bounded(news.modules),
+        "parameters": _bounded_texts(news.parameters),
+        "modules": _bounded_texts(news.modules),
         "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
         "running": dict(list(news.running.items())[:HANDLERS_MAX]),
         "max_running": dict(list(news.max_running.items())[:HANDLERS_MAX]),
@@ -93,8 +102,8 @@ def encode_news(news: NodeNews) -> bytes:
     return json.dumps(data, separators=(",", ":")).encode()
 
 
-def _bounded(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Return the first entries whose names and texts fit into `PARAMETERS_CHARACTERS_MAX`."""
+def _bounded_texts(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Truncate a mapping from handler name to text, so that it fits into `PARAMETERS_CHARACTERS_MAX`."""
     included: dict[str, str] = {}
     size_left = PARAMETERS_CHARACTERS_MAX
     for name, text in parameters.items():
@@ -106,16 +115,16 @@ def _bounded(parameters: Mapping[str, str]) -> dict[str, str]:
 
 
 def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
-    """Return the largest counts that fit, and the sum of the others for each lane, without a handler name."""
+    """Return the largest counts up to `COUNTS_BYTES_MAX`, and merge the others into one unnamed count per lane."""
     named: list[QueueCount] = []
     rest: dict[str, QueueCount] = {}
     size_left = COUNTS_BYTES_MAX
-    for one in sorted(counts, key=unfinished, reverse=True):
+    for count in sorted(counts, key=unfinished, reverse=True):
         if size_left > 0:
-            size_left -= len(json.dumps(one))
-            named.append(one)
+            size_left -= len(json.dumps(count))
+            named.append(count)
         else:
-            rest[one.lane] = add_counts(one._replace(handler="", kind=""), rest.get(one.lane, _NO_TASKS))
+            rest[count.lane] = add_counts(count._replace(handler="", kind=""), rest.get(count.lane, _NO_TASKS))
     return [*named, *rest.values()]
 
 
@@ -138,7 +147,7 @@ def decode_news(status: bytes) -> NodeNews:
             running={str(name): int(count) for name, count in data.get("running", {}).items()},
             max_running={str(name): int(count) for name, count in data.get("max_running", {}).items()},
             max_rate={str(name): float(rate) for name, rate in data.get("max_rate", {}).items()},
-            index=_index(*data["index"]) if "index" in data else _parked(*data.get("parked", ({}, 0))),
+            index=_decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0))),
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
             has_waiters=bool(data.get("waiters")),
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
@@ -151,7 +160,7 @@ def decode_news(status: bytes) -> NodeNews:
         return NodeNews()
 
 
-def _index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: int, *_later: object) -> IndexSummary:
+def _decode_index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: int, *_later: object) -> IndexSummary:
     return IndexSummary(
         counts=tuple(
             # `QueueCount` has seven numbers. Ignore any that a later version adds.
@@ -164,8 +173,11 @@ def _index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: int, *_
     )
 
 
-def _parked(tasks: Mapping[str, int], _partitions: int) -> IndexSummary:
-    """Convert the report of a version 0.2 node, which covers only the tasks of missing handlers."""
+def _decode_parked(tasks: Mapping[str, int], _partitions: int) -> IndexSummary:
+    """Decode the "parked" field, which Quorate 0.2 sends instead of "index".
+
+    It counts only the tasks that are waiting because their handler is missing, by handler name.
+    """
     return IndexSummary(
         counts=tuple(_NO_TASKS._replace(handler=str(name), waiting=int(count)) for name, count in tasks.items())
     )

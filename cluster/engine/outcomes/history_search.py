@@ -3,8 +3,8 @@
 The history is a Kafka topic. Each record is a *block*: a batch of ended runs from one node, with a summary of their
 keys (task IDs), handlers, states and times.
 
-A cursor is "OFFSET:ROW": the block at which the next page starts, and how many of its first runs are still to be
-searched. Any node can therefore continue a search that another node started.
+A cursor is "OFFSET:ROW". The next page starts in the block at that offset, and searches backward from the run before
+position ROW. Any node can therefore continue a search that another node started.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class HistorySearch:
     """The state of one search.
 
     Attributes:
-        chosen: The query.
+        chosen: The query: the filter that a run must match.
         back_to_ms: How far back in time the search has reached.
         left_out: The number of runs in the searched blocks that sampling did not record, and that might have matched.
         unreadable: The number of records that are malformed or were written by a newer version.

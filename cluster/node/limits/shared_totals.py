@@ -1,12 +1,18 @@
-"""Manages this node's shares of cluster-wide concurrency and rate limits, as `fair_shares.py` plans them.
+"""Keeps this node's shares of the cluster-wide concurrency and rate limits in line with its demand.
 
-The ledger ensures that the shares never add up to more than the total. This thread requests more when tasks are
-waiting, returns what other nodes need, and updates the executor. When the node's lease is about to end, no more tasks
-of such handlers start here, so the last runs have a few seconds to finish before other nodes can get the share.
+A *total* is a cluster-wide limit on one handler, such as 100 concurrent tasks. It is identified by its *subject*, which
+names the type of limit and the handler, as in `rate:send_mail`. Each node holds a *share* of the total. The shares are
+recorded in the *ledger*, the state that Raft replicates, which ensures that they never add up to more than the total.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. A *total* is one such limit, and its
-*subject* names the type of limit and the handler, as in `rate:NAME`. Shares are valid while the node renews its *lease*
-in the ledger. The executor runs the tasks and enforces the shares.
+A background thread repeats these steps for each total:
+
+1. Count the handler's queued and running tasks on this node.
+2. Plan the share (`fair_shares.py`): take more when tasks are waiting, and return what other nodes need.
+3. Pass the resulting local limit to the executor, which runs the tasks and enforces the limit.
+4. Request the planned share from the ledger.
+
+Shares are valid only while the node renews its *lease* in the ledger. When the lease is about to end, the local limits
+drop to zero, so that running tasks have a few seconds to finish before other nodes can get the shares.
 """
 
 from __future__ import annotations
@@ -23,12 +29,20 @@ from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
-POLL_S = 0.05  # while there are cluster-wide limits
-TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
+POLL_S = 0.05  # the time between two rounds of planning
+TURN_S = 2.0  # if a total does not divide evenly, the remainder rotates among the nodes at this interval
 
 
 class SharedTotals:
-    """The `totals` thread, which runs only while the cluster has such limits."""
+    """The `totals` thread, which runs only while the cluster has at least one total.
+
+    Args:
+        limits: Provides the cluster's configured limits, and passes local limits on to the executor.
+        keys: The ledger's client.
+        executor: Reports its queued and running tasks.
+        flow: The thread that dispatches tasks. It counts the waiting tasks that have not reached the executor yet.
+        failed: Called with the exception if the `totals` thread dies.
+    """
 
     def __init__(
         self,
@@ -41,12 +55,12 @@ class SharedTotals:
     ) -> None:
         self._limits, self._executor, self._shares = limits, executor, HeldShares(keys)
         self._flow = flow
-        self._in_force: Mapping[str, int] = {}
+        self._local_limits: Mapping[str, int] = {}  # by subject, as last passed to the executor
         self._thread = OnDemandThread("totals", self._run, failed)
         self.stop = self._thread.stop
 
     def start_if_needed(self) -> None:
-        """Start the thread if the cluster has shared limits. Call this when the limits have changed."""
+        """Start the thread if the cluster has any totals. Call this when the limits have changed."""
         if totals_of(self._limits.state()):
             self._thread.start()
 
@@ -57,7 +71,7 @@ class SharedTotals:
                 subject: value * (RATE_UNITS if subject.startswith(RATE) else 1)
                 for subject, value in totals_of(self._limits.state()).items()
             }
-            if not (totals or self._in_force):
+            if not (totals or self._local_limits):
                 return
             try:
                 self._rebalance(totals)
@@ -70,27 +84,28 @@ class SharedTotals:
         if not held.is_leased():
             self._apply(dict.fromkeys(totals, 0))
             return
-        if not held.resolve():
+        if not held.resolve():  # the ledger's answer to the previous request is still unknown
             return
         turn = int(time.time() / TURN_S)
-        use = self._executor.use({_handler(subject) for subject in totals})
+        task_counts = self._executor.use({_handler(subject) for subject in totals})
         requests: dict[str, ShareRequest] = {}
         for subject, total in totals.items():
-            queued, running = use[_handler(subject)]
+            queued, running = task_counts[_handler(subject)]
             queued += sum(count for (handler, _), count in self._flow.waiting.items() if handler == _handler(subject))
-            used = LocalUsage(queued, running, self._in_force.get(subject, 0))
+            usage = LocalUsage(queued, running, self._local_limits.get(subject, 0))
             if subject.startswith(RATE):  # a node with queued tasks could use the whole rate
-                used = LocalUsage(total if queued else 0)
+                usage = LocalUsage(total if queued else 0)
             requests[subject] = plan_share(
-                total, held.session, held.own_share(subject), held.others(subject), used, turn
+                total, held.session, held.own_share(subject), held.others(subject), usage, turn
             )
-        self._apply({subject: one.limit for subject, one in requests.items()})
+        self._apply({subject: request.limit for subject, request in requests.items()})
         held.request(totals, requests)
 
     def _apply(self, shares: Mapping[str, int]) -> None:
-        if shares != self._in_force:
+        """Set the executor's local limits, by subject, if they have changed."""
+        if shares != self._local_limits:
             self._limits.share(self._executor, shares)
-            self._in_force = shares
+            self._local_limits = shares
 
 
 def _handler(subject: str) -> str:

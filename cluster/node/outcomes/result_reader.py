@@ -98,7 +98,7 @@ class ResultReader:
         )
         self._settled = SettledDead()
         self._is_floor_known = False  # True once this node has adopted a floor, or found that it needs none
-        self._is_retention_set = True
+        self._is_retention_set = True  # False if setting the results topic's retention failed
         self._newest_published = _PublishedFloor()  # by any node
         self._last_publish_ms = 0  # by this node
         self._upkeep_at = 0.0
@@ -206,18 +206,18 @@ class ResultReader:
         if reason is not None:
             self._is_retention_set = False  # Kafka may delete results before a published floor covers them
             _log.warning("results_kept_as_the_topic_says why=%s", reason)
-        begins = self._retry_until_available(self._topic_offsets.begins)
-        ends = self._retry_until_available(self._topic_offsets.read)
+        start_offsets = self._retry_until_available(self._topic_offsets.begins)
+        end_offsets = self._retry_until_available(self._topic_offsets.read)
         both = [self._results_topic, self._dead_topic]
         consumer = self._retry_until_available(
             lambda timeout_s: whole_topics_consumer(self._kafka, both, timeout_s=timeout_s)
         )
-        if begins is None or ends is None or consumer is None:
+        if start_offsets is None or end_offsets is None or consumer is None:
             return
         with self._lock:
-            self._next_offsets = dict(begins)
+            self._next_offsets = dict(start_offsets)
             # If every partition still starts at offset 0, nothing was deleted and no floor is needed.
-            self._is_floor_known = not any(self._of_results_topic(begins).values())
+            self._is_floor_known = not any(self._of_results_topic(start_offsets).values())
         try:
             while not self._thread.stopping.is_set():
                 first = consumer.poll(POLL_S)
@@ -235,7 +235,7 @@ class ResultReader:
                                 self._index_result((partition, offset), at_ms, raw_key, value or b"")
                             self._next_offsets[topic, partition] = offset + 1
                     self._index_changed.notify_all()
-                self._upkeep(ends)
+                self._upkeep(end_offsets)
         finally:
             consumer.close()
             self._topic_offsets.close()

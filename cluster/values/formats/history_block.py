@@ -26,7 +26,7 @@ HEAD = MAGIC + bytes([VERSION])
 ERROR_BYTES_MAX = 500
 RUNS_MAX = 20_000  # per block
 BLOCK_BYTES_MAX = 900_000  # below the broker's default message size limit
-WAIT_MS_MIN = -(2**40)  # the lowest plausible time from submit to end; no clock skew explains less
+WAIT_MS_MIN = -(2**40)  # clock skew can make the time from submit to end negative, but never this much
 COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # decompressed; no node writes more
 LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
@@ -131,7 +131,7 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
     keys, handlers, kinds, states, attempts, submitted, ended, run_ms, errors, again = zip(*runs, strict=True)
     handler_names, kind_names, state_names = (tuple(dict.fromkeys(names)) for names in (handlers, kinds, states))
     waits = list(map(sub, ended, submitted))  # the submit time is stored as its distance from the end
-    if min(waits) < WAIT_MS_MIN:  # another program wrote the task's record
+    if min(waits) < WAIT_MS_MIN:  # an implausible submit time, from a task record that another program wrote
         waits = [max(0, wait) for wait in waits]
     columns = (
         _differences(keys),

@@ -70,7 +70,7 @@ final class Run {
                 .setNumber(task.getNumber())
                 .setWallS((System.nanoTime() - started) / 1e9)
                 .setCpuS((CLOCKS.getCurrentThreadCpuTime() - startedCpu) / 1e9);
-        if (outcome != null) {
+        if (outcome != null) { // null means success without a result or printed output
             byte[] data = Arrays.copyOfRange(outcome, 1, outcome.length);
             // The first byte is 0 for a result, 1 for [result, printed output], and 2 for a failure.
             switch (outcome[0]) {
