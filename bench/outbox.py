@@ -51,8 +51,8 @@ def measure(
         outbox.create_table(connection)
         connection.commit()
         with outbox.relay(connect):
-            one_by_one(outbox, connection, directory / "warm", WARM_UP)
-            waits_s, took_s = one_by_one(outbox, connection, directory / "measured", transactions)
+            submit_one_by_one(outbox, connection, directory / "warm", WARM_UP)
+            latencies_s, submit_times_s = submit_one_by_one(outbox, connection, directory / "measured", transactions)
             # Measure the CPU use of the idle relay.
             before_s = time.process_time()
             time.sleep(idle_s)
@@ -68,25 +68,28 @@ def measure(
                 time.sleep(POLL_INTERVAL_S)
             values["relayed_per_s"].append(batch_tasks / (time.monotonic() - began_s))
         for percent in (50, 99):
-            values[f"commit_to_start_p{percent}_ms"].append(percentile(waits_s, percent) * 1000)
-            values[f"submit_p{percent}_ms"].append(percentile(took_s, percent) * 1000)
+            values[f"commit_to_start_p{percent}_ms"].append(percentile(latencies_s, percent) * 1000)
+            values[f"submit_p{percent}_ms"].append(percentile(submit_times_s, percent) * 1000)
         connection.execute(f"DROP TABLE {TABLE}")
         connection.commit()
 
 
-def one_by_one(outbox: Outbox, connection: Any, file: Path, count: int) -> tuple[list[float], list[float]]:
-    """Return the sorted latencies from commit to task start, and the sorted durations of the submit calls."""
+def submit_one_by_one(outbox: Outbox, connection: Any, file: Path, count: int) -> tuple[list[float], list[float]]:
+    """Submit and commit `count` tasks, one at a time. Their handler, `note_start`, records its start time in `file`.
+
+    Return the sorted latencies from commit to task start, and the sorted durations of the submit calls.
+    """
     committed_s: dict[int, float] = {}
-    took_s: list[float] = []
+    submit_times_s: list[float] = []
     for _ in range(count):
         time.sleep(random.uniform(0, PAUSE_MAX_S))
         called_ns = time.monotonic_ns()
         outbox.submit(connection, "note_start", called_ns, str(file))
-        took_s.append((time.monotonic_ns() - called_ns) / 1e9)
+        submit_times_s.append((time.monotonic_ns() - called_ns) / 1e9)
         connection.commit()
         committed_s[called_ns] = time.monotonic()
     started_s = first_starts(file, count)
-    return sorted(started_s[called_ns] - at_s for called_ns, at_s in committed_s.items()), sorted(took_s)
+    return sorted(started_s[called_ns] - at_s for called_ns, at_s in committed_s.items()), sorted(submit_times_s)
 
 
 def main() -> None:

@@ -2,9 +2,12 @@
 
 Usage: `python -m bench.scale [--json] [--quick] [--threads]`
 
+The cost of a task is the CPU time that all nodes and their workers use per task, beyond their idle use. Each
+`cpu_ratio` figure divides the cost in a large case by the cost in a small one, so a ratio near 1 means that the cost
+does not grow.
+
 Real nodes run on this machine with one worker each, and three of them vote in Raft. The ledger is the state that Raft
-replicates; it records the key (the integer ID) of every executed task. A ratio near 1 means that the cost does not
-grow.
+replicates; it records the key (the integer ID) of every executed task.
 """
 
 from __future__ import annotations
@@ -27,9 +30,9 @@ from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS, with_children
 
-RATE = 200
-WARM_S = 3.0
-TURNS, TURN_S = 5, 2.0
+SUBMITS_PER_S = 200
+WARM_UP_S = 3.0
+TURNS, TURN_S = 5, 2.0  # `measure_single_nodes` measures each case this many times, for this long
 TASKS_PER_CALL = 10_000
 HOUR_S = 3_600.0
 VOTERS = 3
@@ -41,7 +44,14 @@ NODE_CLUSTER_NAME = "quorate"  # the cluster name in the ledger of a regular nod
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
-    """The size of a run: `seconds` per measurement, the cluster sizes in `nodes`, and `waiting` delayed tasks."""
+    """The size of a benchmark run.
+
+    Attributes:
+        rounds: How often all measurements are repeated.
+        seconds: The duration of one measurement.
+        nodes: The cluster sizes to compare, smallest first.
+        waiting: How many delayed tasks are stored in order to measure their effect on the cost of other tasks.
+    """
 
     rounds: int
     seconds: float
@@ -53,7 +63,7 @@ FULL = Size(rounds=3, seconds=10.0, nodes=(3, 6, 12), waiting=1_000_000)
 QUICK = Size(rounds=1, seconds=5.0, nodes=(3, 6, 12), waiting=100_000)
 
 
-def cores(pids: Sequence[int], seconds: float) -> dict[int, float]:
+def cores_used(pids: Sequence[int], seconds: float) -> dict[int, float]:
     """Return how many cores each node and its workers use over `seconds`."""
     process_trees = {pid: with_children([pid]) for pid in pids}
     before, began = {pid: cpu_s(tree) for pid, tree in process_trees.items()}, time.monotonic()
@@ -83,19 +93,26 @@ def measure_footprint(running: RunningCluster, kafka: str, values: dict[str, lis
     values["threads_per_node"].append(max(node.num_threads() for node in nodes))
 
 
-def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[float]], *, shows_threads: bool) -> None:
-    """Measure idle CPU use and the cost of a task at each cluster size, and with delayed tasks at the smallest."""
+def measure_clusters(
+    directory: Path, kafka: str, size: Size, values: dict[str, list[float]], *, shows_threads: bool
+) -> None:
+    """Measure idle CPU use and the cost of a task at each cluster size, and append the results to `values`.
+
+    The smallest cluster is then measured again while it stores many delayed tasks.
+    """
     costs: dict[int, float] = {}
     for nodes in size.nodes:
         where = directory / str(nodes)
         with running_cluster(where, HANDLERS, kafka, nodes=nodes, workers=1, voters=VOTERS) as running:
             client = running.client
-            open_loop(lambda _due, to=client: to.submit(HANDLER), per_s=RATE, seconds=WARM_S, threads=THREADS)
+            open_loop(
+                lambda _due, to=client: to.submit(HANDLER), per_s=SUBMITS_PER_S, seconds=WARM_UP_S, threads=THREADS
+            )
             leader, pids = leader_of(running), [int(node["pid"]) for node in running.nodes]
-            idle_cores = cores(pids, size.seconds)
+            idle_cores = cores_used(pids, size.seconds)
             values[f"idle_cores_{nodes}_nodes"].append(sum(idle_cores.values()))
             values[f"idle_cores_of_leader_{nodes}_nodes"].append(idle_cores[leader])
-            cost = cost_of_task(running, RATE, size.seconds)
+            cost = cost_of_task(running, SUBMITS_PER_S, size.seconds)
             costs[nodes] = cost.cpu_us
             if shows_threads:
                 print(f"{nodes} nodes: {cost.cpu_us:.0f} us")
@@ -106,21 +123,23 @@ def measure(directory: Path, kafka: str, size: Size, values: dict[str, list[floa
                 measure_footprint(running, kafka, values)
                 for _ in range(0, size.waiting, TASKS_PER_CALL):
                     client.submit_many(HANDLER, [()] * TASKS_PER_CALL, delay_s=HOUR_S)
-                with_waiting_us = cost_of_task(running, RATE, size.seconds).cpu_us
+                with_waiting_us = cost_of_task(running, SUBMITS_PER_S, size.seconds).cpu_us
                 values["cpu_ratio_beside_waiting"].append(with_waiting_us / costs[nodes])
     few, *_, many = size.nodes
     values[f"cpu_ratio_{many}_to_{few}_nodes"].append(costs[many] / costs[few])
 
 
 def measure_single_nodes(directory: Path, kafka: str, values: dict[str, list[float]]) -> None:
-    """Compare the cost of small tasks on a new ledger with that of large tasks, and of a ledger with many keys.
+    """Measure how the cost of a task grows with a 10 kB argument, and with a ledger of `EXECUTED_KEYS` keys.
+
+    The baseline for both is a task with a one-character argument, on a node with an empty ledger.
 
     The cases alternate in short turns, because the differences between them are smaller than the changes in a shared
     machine's speed within a minute.
     """
 
     def cost_us(running: RunningCluster, text: str) -> float:
-        return cost_of_task(running, RATE, TURN_S, handler=TEXT_HANDLER, arguments=(text,)).cpu_us
+        return cost_of_task(running, SUBMITS_PER_S, TURN_S, handler=TEXT_HANDLER, arguments=(text,)).cpu_us
 
     def prepare(nodes: Sequence[dict[str, Any]]) -> None:
         """Give the node a ledger with `EXECUTED_KEYS` executed keys before it starts."""
@@ -130,15 +149,22 @@ def measure_single_nodes(directory: Path, kafka: str, values: dict[str, list[flo
         put_on_disk(sections, directory=ledger, node=node["peer"], founders=[node["peer"]], cluster=NODE_CLUSTER_NAME)
 
     with (
-        running_cluster(directory / "new", HANDLERS, kafka, nodes=1, workers=1) as new,
-        running_cluster(directory / "old", HANDLERS, kafka, nodes=1, workers=1, prepare=prepare) as old,
+        running_cluster(directory / "new", HANDLERS, kafka, nodes=1, workers=1) as empty_ledger,
+        running_cluster(directory / "old", HANDLERS, kafka, nodes=1, workers=1, prepare=prepare) as large_ledger,
     ):
-        for client in (new.client, old.client):
-            open_loop(lambda _due, to=client: to.submit(TEXT_HANDLER, "x"), per_s=RATE, seconds=WARM_S, threads=THREADS)
+        for client in (empty_ledger.client, large_ledger.client):
+            open_loop(
+                lambda _due, to=client: to.submit(TEXT_HANDLER, "x"),
+                per_s=SUBMITS_PER_S,
+                seconds=WARM_UP_S,
+                threads=THREADS,
+            )
         for _ in range(TURNS):
-            old_us, plain_us, large_us = cost_us(old, "x"), cost_us(new, "x"), cost_us(new, "x" * 10_000)
-            values["cpu_ratio_after_1e8_keys"].append(old_us / plain_us)
-            values["cpu_ratio_with_10_kb"].append(large_us / plain_us)
+            large_ledger_us = cost_us(large_ledger, "x")
+            baseline_us = cost_us(empty_ledger, "x")
+            large_argument_us = cost_us(empty_ledger, "x" * 10_000)
+            values["cpu_ratio_after_1e8_keys"].append(large_ledger_us / baseline_us)
+            values["cpu_ratio_with_10_kb"].append(large_argument_us / baseline_us)
 
 
 def main() -> None:
@@ -152,8 +178,9 @@ def main() -> None:
     values: defaultdict[str, list[float]] = defaultdict(list)
     with disk_and_broker(options.directory) as (directory, kafka, skip_reason):
         for number in range(0 if skip_reason else size.rounds):
-            measure(directory / f"scale-{number}", kafka, size, values, shows_threads=options.threads)
+            measure_clusters(directory / f"scale-{number}", kafka, size, values, shows_threads=options.threads)
             measure_single_nodes(directory / f"alone-{number}", kafka, values)
+    # Each figure's unit and its highest acceptable value, or `None` if it has no target.
     targets: dict[str, tuple[str, float | None]] = {
         f"idle_cores_{few}_nodes": ("cores", 0.05),
         "partitions": ("", 60),

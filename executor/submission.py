@@ -40,6 +40,7 @@ class SubmittedFunction:
 
     @property
     def fields(self) -> tuple[str, str, str | None]:
+        """The name, module and file, from which a worker process loads the function."""
         return self.name, self.module, self.file
 
 

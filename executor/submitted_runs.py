@@ -93,7 +93,7 @@ class SubmittedRuns:
 
     def wait(self) -> None:
         """Block until all submitted functions have finished or the executor has stopped."""
-        # Wait on the futures, because the intake briefly does not count a lost task that is about to run again.
+        # The intake's count of tasks is no use here: it briefly omits a task between a lost run and its repetition.
         while self._futures and self._intake.is_open:
             wait([future for future, _ in tuple(self._futures.values())], POLL_S)
 
@@ -129,7 +129,7 @@ class SubmittedRuns:
         return None
 
     def _may_repeat(self, task: Task) -> bool:
-        """Return whether a task may run again after another task in its batch or worker cut it off."""
+        """Return whether a task may run again after another task made its batch fail or its worker exit."""
         declared = self._handlers.get(task.handler)
         if declared is None or declared.batch is None:
             return True

@@ -49,10 +49,12 @@ class TaskRun:
         task = task if call is None else _as_enqueued(task, call)
         result_id = ResultId(task.module_path, context.key, 0 if call is None else call.enqueued_ms)
         secret, *_former_secrets = secrets()
+
         self._result = result = new_result(task, result_id.signed(secret), result_id.enqueued_ms, args, kwargs)
         self._function, self._kwargs, self._has_returned = task.func, kwargs, False
         self._args = [TaskContext(task_result=result, quorate=context), *args] if task.takes_context else args
-        self._signal = {"sender": type(task.get_backend()), "task_result": result}
+        self._signal_kwargs = {"sender": type(task.get_backend()), "task_result": result}
+
         self._run = Run(attempts=context.attempt, worker=f"{socket.gethostname()}-{os.getpid()}", started_ms=_now_ms())
         if len(encode_arguments(args, kwargs)) <= ARGUMENT_BYTES_MAX:
             # `result` has its own copies of the arguments, which the function cannot modify.
@@ -61,23 +63,24 @@ class TaskRun:
 
     def run(self) -> dict[str, Any]:
         """Call the function, and return the result to store. Its exceptions propagate to the retry policy."""
-        api.signals.task_started.send(**self._signal)
+        api.signals.task_started.send(**self._signal_kwargs)
         try:
             self._returned(self._function(*self._args, **self._kwargs))
         except RetryLater:  # the task asks to run again later, so it has neither failed nor finished
             raise
         except Exception as error:
             self._failed(error)
-            api.signals.task_finished.send_robust(**self._signal)  # in this block, so that Django logs the exception
+            # Sent inside the `except` block, so that Django logs the exception.
+            api.signals.task_finished.send_robust(**self._signal_kwargs)
             if not self._has_returned:
                 raise
         else:
-            api.signals.task_finished.send_robust(**self._signal)
+            api.signals.task_finished.send_robust(**self._signal_kwargs)
         return as_dict(self._run)
 
     async def run_async(self) -> dict[str, Any]:
         """Like `run`, for a coroutine function. Unlike `Signal.asend`, `sync_to_async` keeps the current exception."""
-        await sync_to_async(api.signals.task_started.send)(**self._signal)
+        await sync_to_async(api.signals.task_started.send)(**self._signal_kwargs)
         send_finished = sync_to_async(api.signals.task_finished.send_robust)
         try:
             self._returned(await self._function(*self._args, **self._kwargs))
@@ -85,11 +88,11 @@ class TaskRun:
             raise
         except Exception as error:
             self._failed(error)
-            await send_finished(**self._signal)
+            await send_finished(**self._signal_kwargs)
             if not self._has_returned:
                 raise
         else:
-            await send_finished(**self._signal)
+            await send_finished(**self._signal_kwargs)
         return as_dict(self._run)
 
     def _returned(self, value: Any) -> None:

@@ -41,7 +41,7 @@ def inspect_machine(
 
     `certificate_ends` is when the node's TLS certificate expires, if it has one.
     """
-    disk, groups = shutil.disk_usage(_existing(settings.data_dir)), ControlGroups()
+    disk, groups = shutil.disk_usage(_nearest_existing(settings.data_dir)), ControlGroups()
     machine, process = psutil.virtual_memory(), psutil.Process()
     # Of the machine's memory and the cgroup limits, report the one that is closest to being full.
     limits = [(machine.total - machine.available, machine.total), *groups.memory()]
@@ -69,7 +69,7 @@ def inspect_machine(
     )
 
 
-def _existing(directory: Path) -> Path:
+def _nearest_existing(directory: Path) -> Path:
     """Return the directory, or its nearest existing ancestor."""
     return next(one for one in (directory.resolve(), *directory.resolve().parents) if one.exists())
 

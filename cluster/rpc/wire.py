@@ -1,4 +1,7 @@
-"""Converts tasks, submit answers and statuses to and from protobuf messages, without reflection for speed."""
+"""Converts tasks, submit answers and statuses to and from protobuf messages.
+
+The conversions name the fields explicitly, which is faster than protobuf reflection.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +25,14 @@ from quorate.executor.encoding.time_zones import MARKER, join_zones, split_zones
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; a single payload is limited to 900 kB by the executor
 # The trailer that marks RESOURCE_EXHAUSTED as backpressure. Without it, the code means that a message was too large.
 RETRY_AFTER = "retry-after-s"
-KEYS_MAX = 8192  # per Reserve call; lasts a fast client a few seconds
+KEYS_MAX = 8192  # task IDs per Reserve call; a fast client uses this many in a few seconds
 TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread is busy with one caller
 
 
 # The names of the task options, their defaults, and the values that protobuf returns for them when they are unset.
 _NAMES = tuple(one.name for one in TASK_OPTIONS)
 _DEFAULTS: tuple[Any, ...] = tuple(one.default for one in TASK_OPTIONS)
-_ABSENT = tuple(getattr(pb.NewTask(), name) for name in _NAMES)
+_UNSET_VALUES = tuple(getattr(pb.NewTask(), name) for name in _NAMES)
 _options = attrgetter(*_NAMES)
 
 
@@ -61,7 +64,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     """Return the task in a message, with defaults for unset options."""
     options, unsure = _options(message), message.unsure
     arguments = join_zones(message.arguments, message.zones)
-    if options == _ABSENT and not (unsure or message.metadata):
+    if options == _UNSET_VALUES and not (unsure or message.metadata):
         return NewTask(
             handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
         )

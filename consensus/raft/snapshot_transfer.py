@@ -45,7 +45,10 @@ class Transfer:
     restarts: int = 0  # how often the follower discarded the file, because it restarted or the file is corrupt
 
     def chunks(self, now: float) -> list[dict[str, Any]]:
-        """Return the chunks to send now, without a term. There are none if the window is full or the read fails."""
+        """Return the chunks to send now. There are none if the window is full or the read fails.
+
+        The caller adds its current Raft term to each message.
+        """
         if now - self.progress_at > RESEND_AFTER_S:
             self.sent, self.progress_at = self.acknowledged, now
         chunks = []

@@ -27,7 +27,8 @@ class LeaseTracker:
     lease_s: float
     _term: int = 0
     _checked_at: float = float("-inf")
-    _seen: dict[int, tuple[int, float]] = field(default_factory=dict)  # by session: renewals, and when first seen
+    # By session: its number of renewals, and when the leader first saw that number.
+    _seen: dict[int, tuple[int, float]] = field(default_factory=dict)
 
     def overdue(self, term: int, open_sessions: Iterable[tuple[int, int]], now: float) -> list[int]:
         """Return the sessions whose lease has expired. Each is reported once per lease period until it is closed.
@@ -71,8 +72,8 @@ class OwnLease:
 
     def renewed(self, session: int, sent_at: float) -> None:
         """Extend the lease. A late answer never shortens it, and is ignored if it is for another session."""
-        held, until = self.held
-        if session == held:
+        held_session, until = self.held
+        if session == held_session:
             self.held = session, max(until, sent_at + self.lease_s)
 
     def lost(self, session: int) -> None:

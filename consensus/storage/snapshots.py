@@ -36,7 +36,7 @@ KEPT = 2  # the older snapshot is the fallback if the newest is corrupt
 WRITE_BYTES = 1 << 20  # per write; `TemporaryFile` flushes between writes
 SECTION_VERSION = 1
 _SECTION = struct.Struct("<QIHH")
-_CHECKED = struct.Struct("<QHH")  # the fields of `_SECTION` other than the CRC, which covers them
+_CRC_COVERED = struct.Struct("<QHH")  # the fields of `_SECTION` other than the CRC itself
 _DIGEST_BYTES = hashlib.sha256().digest_size
 _HEAD = "head"
 _NAME = re.compile(r"snapshot-(\d{20})-(\d{20})")
@@ -127,7 +127,7 @@ class SnapshotStore:
                 size = self._disk.size_bytes(name)
                 digest = self._disk.read(name, size - _DIGEST_BYTES, _DIGEST_BYTES)
             except OSError as error:
-                if not is_full(error):
+                if not is_full(error):  # `is_full` includes a lack of file descriptors
                     raise
                 return None
             self._pins[name] += 1
@@ -196,7 +196,7 @@ class SnapshotWriter:
 
     def write_section(self, name: str, data: bytes) -> None:
         encoded = name.encode()
-        checked = _CHECKED.pack(len(data), len(encoded), SECTION_VERSION) + encoded
+        checked = _CRC_COVERED.pack(len(data), len(encoded), SECTION_VERSION) + encoded
         checksum = crc32c(data, crc32c(checked))
         self._append(_SECTION.pack(len(data), checksum, len(encoded), SECTION_VERSION) + encoded)
         for start in range(0, len(data), WRITE_BYTES):
@@ -241,7 +241,7 @@ class SnapshotFile:
         try:
             return self._disk.read(self.name, offset, size_bytes)
         except OSError as error:
-            if not is_full(error):
+            if not is_full(error):  # `is_full` includes a lack of file descriptors
                 raise
             return b""
 
@@ -335,7 +335,7 @@ def _read_section(data: bytes, offset: int, end: int) -> tuple[tuple[str, bytes]
     if stop > end:
         raise Damaged(offset, "a section is truncated")
     view = memoryview(data)
-    if crc32c(view[name_start:stop], crc32c(_CHECKED.pack(length, name_length, version))) != checksum:
+    if crc32c(view[name_start:stop], crc32c(_CRC_COVERED.pack(length, name_length, version))) != checksum:
         raise Damaged(offset, "the checksum of a section does not match")
     if version > SECTION_VERSION:
         raise DataDirectoryError(f"a section of the snapshot has format {version}: run the newer version")

@@ -50,7 +50,10 @@ class RedialTimer:
 
 
 class Dialer:
-    """Dials peers, with at most one attempt per peer at a time. A failed attempt calls `failed(peer, reason)`."""
+    """Dials peers, with at most one attempt per peer at a time.
+
+    When an attempt fails and the peer has no further address to try, the callback `failed(peer, reason)` is called.
+    """
 
     def __init__(
         self,
@@ -97,7 +100,10 @@ class Dialer:
             del self.open[connection.peer]
 
     def begin_due(self, busy: Container[str], now: float) -> None:
-        """Dial the peers that are due, except those in `busy` and those with an attempt in progress."""
+        """Dial the peers that are due, except those with an attempt in progress and those in `busy`.
+
+        `busy` has the peers that already have a link, or an incoming connection that is about to become one.
+        """
         for peer, timer in self._timers.items():
             if peer in self.open or peer in busy or not timer.is_due(now):
                 continue

@@ -1,15 +1,18 @@
 """Admission control: `Capacity` says how many more tasks the executor could start now.
 
-A node keeps its backlog outside the executor, and passes on only the tasks that can start soon. It asks `Capacity` for
-the *room* of a handler, which is the number of its tasks to pass on. The answer is computed from a `Snapshot` of the
-scheduler, plus the tasks that were offered since. Nothing is computed until `room` is called, and then only for the
-handlers that are asked about or have queued tasks.
+A node keeps its backlog outside the executor, and *offers* it only the tasks that can start soon. The node asks
+`Capacity` for the *room* of a handler, which is the number of its tasks to offer. The answer is computed from a
+`Snapshot` of the scheduler, plus the tasks that were offered since. Nothing is computed until `room` is called, and
+then only for the handlers that are asked about or have queued tasks.
+
+A *kind* is an optional name for a subset of a handler's tasks that is measured separately. The tasks of each handler
+and kind belong to a *lane*, which classifies them as short or long, and as CPU-bound or I/O-bound.
 
 Tasks run in the slots of a *pool* of worker processes. Each *source* of handlers, such as a plugin or a jar, has its
 own pools. The rules here mirror those by which `scheduling/sender.py` gives out slots:
 
 - A short task may use any slot. Several are admitted for one slot, because each is over quickly.
-- A long task may not use the pool's *reserve*, the slots that are kept for short tasks.
+- Long tasks may use at most `long_slots` slots. The other slots, the pool's *reserve*, are kept for short tasks.
 - An *unknown* task, whose handler has not been measured yet, is treated like a long one. However, a few of them may run
   in the reserve, and are then called *probes*.
 
@@ -74,15 +77,18 @@ class Capacity:
         offered: Iterable[tuple[HandlerKind, int]] = (),
         total: int = 1 << 30,
     ) -> None:
-        self._snapshot, self._find_profile, self._total_room = snapshot, find, total
-        # Numbers of tasks that have not started, and that `_update_counts` has yet to add to the counters below.
+        self._snapshot = snapshot
+        self._find_profile = find  # returns the `Profile` of a handler and kind
+        self._total_room = total  # how many more tasks the executor accepts, of all handlers together
+        # `(handler_kind, count)` for tasks that have not started. `_update_counts` moves them into the fields below.
         self._uncounted = [*snapshot.queued, *offered]
         self._profiles: dict[HandlerKind, Profile] = {}
         self._pools: dict[Hashable, _PoolUse] = {}
-        self._added_loads: dict[Hashable, int] = {}  # the load of those tasks, under the keys of `Snapshot.loads`
-        self._tokens_used: dict[str, int] = {}  # by handler: how many starts of its rate limit they will use
-        self._batched_tasks: dict[HandlerKind, int] = {}  # how many of them belong to each batch handler
-        self._pending_shared_long = 0  # how many of them are long, in the pools that share one limit on long tasks
+        # Totals of the tasks that have not started.
+        self._added_loads: dict[Hashable, int] = {}  # their load, under the keys of `Snapshot.loads`
+        self._tokens_used: dict[str, int] = {}  # by handler: the tokens of its rate limit that they will use
+        self._batched_tasks: dict[HandlerKind, int] = {}  # their number, for each batch handler
+        self._pending_shared_long = 0  # the number of long ones, in the pools that share one limit on long tasks
 
     def room(self, handler: str, kind: str = "") -> int:
         """Return how many more tasks of a handler and kind could start now, or within about 25 ms of work.
@@ -96,6 +102,7 @@ class Capacity:
             the handler or its lane is paused, the handler is not loaded or has no workers, or memory is short.
         """
         profile = self._profile(handler, kind)
+        # A handler and kind is `isolated` while one of its queued tasks must run alone in a process.
         if profile.is_blocked or not self._snapshot.is_accepting or profile.handler_kind in self._snapshot.isolated:
             return 0
         if self._uncounted:
@@ -113,7 +120,9 @@ class Capacity:
         return self._batch_room(profile, room) if profile.batch_size else room
 
     def reserve(self, handler: str, kind: str, count: int) -> None:
-        """Subtract tasks that are about to be offered, from their own room and from all that shares slots or limits.
+        """Count tasks that are about to be offered, so that later calls of `room` allow for them.
+
+        This reduces the room of their own handler, and of every handler that shares slots or limits with it.
 
         Args:
             handler: Name of the handler.
@@ -152,7 +161,9 @@ class Capacity:
         return profile.pool, is_long
 
     def is_long(self, handler: str, kind: str = "") -> bool:
-        """Return whether tasks count as long. Reserve short tasks first, because they take precedence for free slots.
+        """Return whether tasks count as long.
+
+        Call `reserve` for short tasks before long ones, because short tasks take precedence for free slots.
 
         Args:
             handler: Name of the handler.
@@ -180,11 +191,11 @@ class Capacity:
         state = pool.state
         occupied = pool.long + pool.unknown
         room = state.long_slots - occupied
-        # Process pools compete for the cores, so one limit on long tasks applies to all of them together.
+        # Process pools compete for the cores, so they share one limit: `long_slots` applies to all of them together.
         if state.is_shared:
             running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
-            # A source without a long task may exceed that limit by one. This applies only when no admitted long task
-            # is waiting to start, because the extra task could take its slot.
+            # A pool that has no long task gets one even if the shared limit is reached. This does not apply while
+            # another admitted long task is waiting to start, because the extra task could take its slot.
             guaranteed = int(pool.long == 0 and self._pending_shared_long == 0)
             room = min(room, max(guaranteed, state.long_slots - running - self._pending_shared_long))
         # Long tasks get the slots that short tasks do not use, but one long task may run even if there are none.
@@ -206,14 +217,17 @@ class Capacity:
         return min(room, state.slots - occupied)
 
     def _batch_room(self, profile: Profile, calls: int) -> int:
-        """Return how many tasks fit into `calls` more batches and into the last one that has been counted."""
-        size, counted = profile.batch_size, self._batched_tasks.get(profile.handler_kind)
+        """Convert the room of a batch handler from a number of `calls` to a number of tasks."""
+        size, counted_tasks = profile.batch_size, self._batched_tasks.get(profile.handler_kind)
         calls = min(calls, max(0, self._total_room - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
-        # If batches were counted, add the tasks that the last one lacks to be full, which is `-counted % size`.
-        # Otherwise subtract those that already wait for their batch to fill, as they take up part of the first new one.
-        gathering = self._snapshot.gathering.get(profile.handler_kind, 0)
-        last_batch_room = -gathering if counted is None else -counted % size
-        return max(0, min(calls * size + last_batch_room, self._total_room))
+        tasks = calls * size
+        if counted_tasks is None:
+            # Tasks that are waiting for their batch to fill (*gathering*) take up part of the first new call.
+            tasks -= self._snapshot.gathering.get(profile.handler_kind, 0)
+        else:
+            # The last batch already counts as a call, so the tasks that would fill it need no further call.
+            tasks += -counted_tasks % size
+        return max(0, min(tasks, self._total_room))
 
     def _count_calls(self, profile: Profile, tasks: int) -> int:
         """Add tasks to a batch handler's batches, and return the number of additional calls.
@@ -222,9 +236,9 @@ class Capacity:
         Otherwise it would keep a slot from other handlers while it waits.
         """
         size, before = profile.batch_size, self._batched_tasks.get(profile.handler_kind, 0)
-        after = self._batched_tasks[profile.handler_kind] = (
-            before or self._snapshot.gathering.get(profile.handler_kind, 0)
-        ) + tasks
+        # The first count includes the tasks of that partly filled batch. Later counts have them in `before`.
+        existing = before or self._snapshot.gathering.get(profile.handler_kind, 0)
+        after = self._batched_tasks[profile.handler_kind] = existing + tasks
         return math.ceil(after / size) - math.ceil(before / size)
 
     def _current_load(self, key: Hashable) -> int:
@@ -234,8 +248,8 @@ class Capacity:
     def _within_limits(self, profile: Profile, load: int, count: int) -> int:
         """Return how many of `count` tasks the concurrency and rate limits allow."""
         for key, limit in profile.limits:
-            # The load that is still free under the limit, divided by one task's load and rounded up.
-            count = min(count, -((self._current_load(key) - limit * SLOT) // load))
+            free = limit * SLOT - self._current_load(key)
+            count = min(count, -(-free // load))  # rounded up
         # A rate limit is a token bucket. One that the snapshot does not list is full, with `burst` tokens.
         if profile.burst is not None:
             handler, _ = profile.handler_kind

@@ -5,16 +5,20 @@ those tasks from the scheduler and records their outcomes. The scheduler gives u
 late results are ignored. Outcomes are recorded before statistics are updated, so that a bug in the statistics cannot
 lose an outcome.
 
-The caller can *take back* a task, by cancelling or withdrawing it. A queued task then ends immediately. A task that is
-already in a runner is *recalled*: the runner is asked to give it back if it has not started. If it finished first, it
-gets its actual outcome. The status RETURNED means that a task never started.
+Two cases need more care:
 
-Some tasks run under a *lease*, a time-limited right to run on this node. The outcome of such a task guarantees that its
-code has stopped, so that the task can run elsewhere. If a runner cannot stop its thread or coroutine and *abandons* it,
-the outcome is held back until that code stops or the runner exits.
+- The executor's caller *takes back* a task, by cancelling or withdrawing it. A queued task ends immediately. A task
+  that is already in a runner is *recalled*: the runner is asked to give it back if it has not started. If it finished
+  first, it gets its actual outcome. The status RETURNED means that a task never started.
+- A runner *abandons* a task, because it cannot stop the task's thread or coroutine. This matters if the task runs under
+  a *lease*, a time-limited right to run on this node. The outcome of such a task allows it to run elsewhere, so the
+  outcome is held back until the abandoned code stops or the runner exits.
 
-A task is identified by the caller's `seq` and, while it is in a runner, by the scheduler's `number`. Parameters named
-`runner` hold a runner's ID. A runner's `Source` is the handler code that it has loaded, such as a plugin.
+Names used throughout:
+
+- `seq` is the caller's ID for a task, and `number` is the scheduler's ID for it while it is in a runner.
+- `runner` is a runner's ID, and `source` is the handler code that the runner has loaded, such as a plugin.
+- `kind` names a subset of a handler's tasks that is measured separately. A `Sample` is the measurement of one run.
 """
 
 from __future__ import annotations
@@ -35,10 +39,10 @@ from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.task import Fault, Outcome, Sample, Status, Task
 
 _FAILURES = (Status.FAILED, Status.TIMED_OUT)
-DEATHS_MAX = 100
-RUN_TIME_MIN_S = 0.001  # minimum run time that is reported in `run_times`
-_DEATHS = (Status.DIED, Status.TIMED_OUT)
+_FATAL_STATUSES = (Status.DIED, Status.TIMED_OUT)  # of a run that ended its runner
 _NOT_STARTED = (Status.RETURNED, Status.EXPIRED)
+DEATHS_MAX = 100  # maximum length of `OutcomeTracker.deaths`
+RUN_TIME_MIN_S = 0.001  # minimum run time that is reported in `run_times`
 
 # The hot path builds a plain "done" outcome without the named tuple's constructor (0.1 us instead of 0.3).
 _new_tuple = tuple.__new__
@@ -69,7 +73,11 @@ class OutcomeTracker:
 
     With `separate_done`, tasks that returned `None` and printed nothing are reported separately, by seq only.
 
+    A handler's *check* is a function that answers whether a task's effect has already happened. It runs like a task,
+    and `take` converts its outcome into that answer.
+
     Attributes:
+        asked: Number of checks that have finished since the start.
         counts: Number of outcomes by status since the start.
         is_stopping: Tasks that have not started end as RETURNED instead of being requeued.
         reports: Recent runs by source, from which `SourceVersions` decides whether to roll back a new version.
@@ -85,7 +93,7 @@ class OutcomeTracker:
         self._reports_done_separately = separate_done
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
-        self.asked = 0  # total number of finished checks (see `expect_check`)
+        self.asked = 0
         self.is_watching = False
         self.reports: list[RunReport] = []
         self.deaths: deque[Death] = deque(maxlen=DEATHS_MAX)
@@ -94,7 +102,7 @@ class OutcomeTracker:
         # Number of a task that is being taken back -> its runner, and its status if it has not started.
         self._taken_back: dict[int, tuple[int, Status]] = {}
         self._kill_at_s: dict[int, float] = {}  # task number -> time at which its runner is killed
-        self._displaced: dict[int, Task] = {}  # by seq; see `displaced`
+        self._displaced: dict[int, Task] = {}  # by seq: tasks that an internal error may have kept out of the queue
         self._held_back: dict[int, dict[int, Outcome]] = {}  # runner -> task number -> outcome
 
     def end(self, task: Task, status: Status, error: str | None = None) -> None:
@@ -102,7 +110,10 @@ class OutcomeTracker:
         self._add(Outcome(task.seq, task.key, status, None, error))
 
     def displaced(self, tasks: Sequence[Task]) -> None:
-        """Remember queued tasks that the scheduler may have lost in an internal error, so that `stop` returns them."""
+        """Remember tasks that an internal error may have kept out of the scheduler's queue.
+
+        They would otherwise never get an outcome. `stop` ends them as RETURNED, together with the queued tasks.
+        """
         self._displaced.update((task.seq, task) for task in tasks)
 
     def stop(self) -> None:
@@ -114,7 +125,7 @@ class OutcomeTracker:
             self.end(task, Status.RETURNED)
 
     def expect_check(self, seq: int, handler: str, declared: Handler | None) -> None:
-        """Record that `seq` calls the check of `handler`, which answers whether a task's effect has happened."""
+        """Record that the task `seq` runs the check of `handler` instead of the handler itself."""
         self._checks[seq] = handler, declared
 
     def take(self) -> tuple[list[Outcome], list[int]]:
@@ -144,8 +155,9 @@ class OutcomeTracker:
     ) -> tuple[list[Task], list[tuple[int, int]]]:
         """End the matching queued tasks with the status `unstarted_status`.
 
-        Return those tasks, and `(runner, number)` for the matching tasks in runners, which the caller must recall or
-        interrupt. Any of these that has not started also ends as `unstarted_status`.
+        Return those tasks, and `(runner, number)` for the matching tasks that are already in runners. The executor must
+        then recall or interrupt the latter, and any that has not started also ends as `unstarted_status`. One that is
+        still running after `kill_after_s` is listed by `overdue`.
         """
         queued = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now)
         for task in queued:
@@ -158,7 +170,8 @@ class OutcomeTracker:
         return queued, sent
 
     def hold(self, lease: int, now: float) -> None:
-        """Switch to a new lease: queued tasks that need any other lease end as RETURNED."""
+        """Record that this node now holds `lease`. Queued tasks that need any other lease end as RETURNED."""
+        # A task's `lease` is 0 if it needs none.
         for task in self._scheduler.backlog.withdraw(lambda task: task.lease not in (0, lease), now):
             self.end(task, Status.RETURNED)
 
@@ -169,8 +182,8 @@ class OutcomeTracker:
             del self._kill_at_s[number]
         return [(self._taken_back[number][0], number) for number in due]
 
-    def _untrack(self, number: int) -> Status | None:
-        """Stop tracking a task that is being taken back, and return its `unstarted_status`, or else `None`."""
+    def _pop_taken_back(self, number: int) -> Status | None:
+        """Forget the request to take a task back. Return its `unstarted_status`, or `None` if there was no request."""
         self._kill_at_s.pop(number, None)
         _, unstarted_status = self._taken_back.pop(number, (0, None))
         return unstarted_status
@@ -183,13 +196,13 @@ class OutcomeTracker:
         `samples` covers only the runs that were measured. Each row is a task number followed by the fields of a
         `Sample`.
         """
-        found = self._scheduler.ended(runner, numbers, now)  # None for a task that has already ended
-        tasks = [task for task in found if task is not None]
+        tasks_or_none = self._scheduler.ended(runner, numbers, now)  # None for a task that has already ended
+        tasks = [task for task in tasks_or_none if task is not None]
         # Report only seqs if possible. While a check is pending, `take` needs whole outcomes to convert.
         if self._reports_done_separately and not self._checks:
             self._done += map(_SEQ, tasks)
             for number, wall_s, *_ in samples:
-                if wall_s >= RUN_TIME_MIN_S and (task := found[_index_of(numbers, number)]) is not None:
+                if wall_s >= RUN_TIME_MIN_S and (task := tasks_or_none[_index_of(numbers, number)]) is not None:
                     self.run_times.append((task.seq, wall_s))
         else:
             self.outcomes += self._done_outcomes(tasks, numbers, samples)
@@ -204,14 +217,14 @@ class OutcomeTracker:
             self._scheduler.tally.done(handler, len(tasks))
             self._scheduler.measured(handler, kind, measured, len(tasks), now)
         else:
-            by_number = dict(zip(numbers, found, strict=True))
+            by_number = dict(zip(numbers, tasks_or_none, strict=True))
             counts = Counter((task.handler, task.kind) for task in tasks)
             for (handler, _), count in counts.items():
                 self._scheduler.tally.done(handler, count)
             self._record_samples(counts, [(by_number[row[0]], row[1:]) for row in samples], {}, now)
         if self._taken_back:
             for number in numbers:
-                self._untrack(number)
+                self._pop_taken_back(number)
 
     @staticmethod
     def _done_outcomes(
@@ -240,11 +253,11 @@ class OutcomeTracker:
         A row is `(number, status, result, error, traceback, sample, output, fault)`.
         """
         tasks = self._scheduler.ended(runner, [row[0] for row in rows], now)
-        counts: Counter[HandlerKind] = Counter()
+        started: Counter[HandlerKind] = Counter()
         timed_out: Counter[HandlerKind] = Counter()
         samples: list[tuple[Task | None, Sequence[Any]]] = []
-        failed: list[str] = []
-        stopped: Counter[str] = Counter()  # neither done nor failed
+        failed: list[str] = []  # the handler of each task that failed
+        interrupted: Counter[str] = Counter()  # by handler: tasks that started, but neither succeeded nor failed
         is_any_held = is_batch_failure = False
         for task, row in zip(tasks, rows, strict=True):
             if task is None:
@@ -253,13 +266,13 @@ class OutcomeTracker:
             outcome = _outcome_from_row(task, row)
             # Collect statistics for the tasks that ran.
             if outcome.status not in _NOT_STARTED:
-                counts[task.handler, task.kind] += 1
+                started[task.handler, task.kind] += 1
                 timed_out[task.handler, task.kind] += outcome.status is Status.TIMED_OUT
                 if outcome.status in _FAILURES:
                     failed.append(task.handler)
                     is_batch_failure = outcome.fault is not None and is_shared(outcome.fault)
                 elif outcome.status is not Status.DONE:
-                    stopped[task.handler] += 1
+                    interrupted[task.handler] += 1
                 if sample:
                     samples.append((task, sample))
             # Hold the outcome back or record it. A task that was taken back unstarted gets the requested status.
@@ -267,20 +280,24 @@ class OutcomeTracker:
                 is_any_held = True
                 self._held_back.setdefault(runner, {})[number] = outcome
                 continue
-            unstarted_status = self._untrack(number) if self._taken_back else None
+            unstarted_status = self._pop_taken_back(number) if self._taken_back else None
             if unstarted_status is not None and outcome.status is Status.RETURNED:
                 outcome = outcome._replace(status=unstarted_status)
             self._add(outcome)
         if failed or self.is_watching:
             # A batch handler runs many tasks in one call, so the failure of a whole call is one failed run.
-            runs = failed[:1] if is_batch_failure else failed
-            self._report_runs(runner, {handler for handler, _ in counts} - set(failed), runs)
-        self._tally(counts, Counter(failed), stopped)
-        self._record_samples(counts, samples, timed_out, now)
+            failed_runs = failed[:1] if is_batch_failure else failed
+            self._report_runs(runner, {handler for handler, _ in started} - set(failed), failed_runs)
+        self._tally(started, Counter(failed), interrupted)
+        self._record_samples(started, samples, timed_out, now)
         return is_any_held
 
     def _tally(self, counts: Mapping[HandlerKind, int], failed: Counter[str], stopped: Counter[str]) -> None:
-        """Update the run counts. Runs that failed or were stopped are subtracted from the successful ones."""
+        """Update the scheduler's numbers of successful and failed runs.
+
+        `counts` has all runs that ended, including those that `failed` and those that were `stopped` early, for example
+        by a cancellation. All are first counted as successful, and then those two groups are subtracted.
+        """
         tally = self._scheduler.tally
         for (handler, _), count in counts.items():
             tally.done(handler, count)
@@ -295,7 +312,7 @@ class OutcomeTracker:
         for number in numbers:
             outcome = held.pop(number, None)
             if outcome is not None:
-                self._untrack(number)
+                self._pop_taken_back(number)
                 self._add(outcome)
 
     def _report_runs(self, runner: int, succeeded: Collection[str], failed: Collection[str]) -> None:
@@ -312,12 +329,13 @@ class OutcomeTracker:
         now: float,
     ) -> None:
         """Pass the measurements to the scheduler, grouped by handler and kind."""
-        by_kind: dict[HandlerKind, list[Sample]] = {each: [] for each in counts}
+        by_kind: dict[HandlerKind, list[Sample]] = {handler_kind: [] for handler_kind in counts}
         for task, fields in samples:
             if task is not None:
                 by_kind[task.handler, task.kind].append(Sample(*fields))
-        for each, measured in by_kind.items():
-            self._scheduler.measured(*each, measured, counts[each], now, timed_out=timed_out.get(each, 0))
+        for handler_kind, measured in by_kind.items():
+            timeouts = timed_out.get(handler_kind, 0)
+            self._scheduler.measured(*handler_kind, measured, counts[handler_kind], now, timed_out=timeouts)
 
     def unsendable(self, runner: int, number: int, why: str, now: float) -> None:
         """Fail a task that cannot be serialized for its runner."""
@@ -330,7 +348,7 @@ class OutcomeTracker:
         """Requeue tasks that a runner never started, or end them if they were taken back or the executor stops."""
         requeued: list[int] = []
         for number in numbers:
-            unstarted_status = self._untrack(number) or (Status.RETURNED if self.is_stopping else None)
+            unstarted_status = self._pop_taken_back(number) or (Status.RETURNED if self.is_stopping else None)
             if unstarted_status is None:
                 requeued.append(number)
                 continue
@@ -338,7 +356,8 @@ class OutcomeTracker:
             if task is not None:
                 self.end(task, unstarted_status)
         if requeued:
-            self.displaced(self._scheduler.returned(runner, requeued, now))
+            not_requeued = self._scheduler.returned(runner, requeued, now)  # empty, except after an internal error
+            self.displaced(not_requeued)
 
     def runner_ended(
         self,
@@ -357,14 +376,14 @@ class OutcomeTracker:
         """
         self.recalled(runner, [number for number, status in statuses if status is Status.RETURNED], now)
         started = [(number, status) for number, status in statuses if status is not Status.RETURNED]
-        fatal_status = next((status for _, status in started if status in _DEATHS), None)
+        fatal_status = next((status for _, status in started if status in _FATAL_STATUSES), None)
         if fatal_status is not None and len(started) > 1 and self._scheduler.runs_batch_handler(runner):
             why = f"{name} ended ({how})" if killed is None else killed.why
             self._batch_died(runner, [number for number, _ in started], fatal_status, why, now)
             return
         for number, status in started:
             (task,) = self._scheduler.ended(runner, [number], now)
-            self._untrack(number)
+            self._pop_taken_back(number)
             if task is None:
                 continue
             if status is Status.LOST and killed is not None:
@@ -376,11 +395,11 @@ class OutcomeTracker:
             else:
                 text = f"{name} ended ({how}) while running {task.handler!r}"
             self._report_runs(runner, (), [task.handler])
-            if status in _DEATHS:
+            if status in _FATAL_STATUSES:
                 self._scheduler.tally.failed(task.handler)
             self.end(task, status, text)
             source = self._scheduler.source(runner)
-            if source is not None and status in _DEATHS:
+            if source is not None and status in _FATAL_STATUSES:
                 self.deaths.append(Death(source, task, status, text))
         # The exit has also stopped any abandoned code.
         self.abandoned_stopped(runner, tuple(self._held_back.get(runner, ())))
@@ -391,15 +410,16 @@ class OutcomeTracker:
         ended = zip(numbers, self._scheduler.ended(runner, numbers, now), strict=True)
         tasks = {number: task for number, task in ended if task is not None}
         # A template for every task's outcome, marked as the failure of the whole batch.
-        failed = as_shared(Outcome(0, 0, status, error=why), len(tasks))
+        template = as_shared(Outcome(0, 0, status, error=why), len(tasks))
         for number, task in tasks.items():
-            fault = failed.fault if self._untrack(number) is None else None  # a cancelled task must not be repeated
-            self._add(failed._replace(seq=task.seq, key=task.key, fault=fault))
+            # That mark is in `fault`, and lets the task run again. A task that was taken back must not get it.
+            fault = template.fault if self._pop_taken_back(number) is None else None
+            self._add(template._replace(seq=task.seq, key=task.key, fault=fault))
         first = next(iter(tasks.values()))
         self._scheduler.tally.failed(first.handler, len(tasks))
         self._report_runs(runner, (), [first.handler])
         if (source := self._scheduler.source(runner)) is not None:
-            self.deaths.append(Death(source, first, status, failed.error or why))
+            self.deaths.append(Death(source, first, status, template.error or why))
 
 
 def _index_of(numbers: Sequence[int], number: int) -> int:

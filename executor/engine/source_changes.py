@@ -30,9 +30,9 @@ SWEEP_S = 0.05  # interval between searches for queued tasks of removed handlers
 class SourceChanges:
     """Applies changes of sources. Used only by the thread of the executor's main loop.
 
-    `guarantee` is the delivery guarantee for handlers that declare none. `is_up` returns whether the executor has
-    finished starting. Handlers that load after that are validated against the guarantee here. The program that starts
-    the executor validates the earlier ones.
+    `guarantee` is the delivery guarantee for handlers that declare none, and `is_up` returns whether the executor has
+    finished starting. This class validates handlers against the guarantee only if they load after the start. The
+    program that starts the executor validates the initial handlers.
     """
 
     def __init__(
@@ -92,7 +92,10 @@ class SourceChanges:
         self._synchronize(now)
 
     def turn(self, now: float) -> None:
-        """Pass recent successes and failures to `SourceVersions`, and apply its decisions. Called in every turn."""
+        """Pass recent successes and failures to `SourceVersions`, and apply its decisions.
+
+        The main loop calls this once per iteration.
+        """
         if self._removed and now - self._swept_at_s >= SWEEP_S:
             self._end_orphaned_tasks(now)
         # `is_watching` is set during a trial, and while any handler's latest run has failed.

@@ -1,9 +1,9 @@
 """The node's state machine for one remote worker: its open tasks, its results and its connection.
 
 A task is *open* from when it is sent until its result arrives, and only results of open tasks count. If the stream
-breaks, the worker can resume the session within `return_s` without losing anything. After that it is considered gone,
-although it may still be running. Each open task then counts as a failed attempt. The worker's *lease*, its time-limited
-permission to run tasks that must not run twice, has expired by then.
+breaks, the worker can resume the session within `return_s` seconds without losing anything. After that it is considered
+gone, although it may still be running. Each open task then counts as a failed attempt. The worker's *lease*, its
+time-limited permission to run tasks that must not run twice, has expired by then.
 
 The worker starts tasks in order of their numbers, up to `slots` at a time. The running tasks are therefore the oldest
 open ones, and the worker does not need to report starts.
@@ -62,7 +62,7 @@ class RemoteSession:
         """Return the number and estimated start time of each running task.
 
         The start time is that of the first call that finds the task running. The list is empty while the worker is
-        disconnected, because that time says nothing about its tasks.
+        disconnected, because the node cannot know then which tasks are running.
         """
         if self.state is not SessionState.CONNECTED:
             return []

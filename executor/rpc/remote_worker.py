@@ -5,8 +5,8 @@ capture. A crashing handler fails only its own task. A task that must not run tw
 permission that the node keeps renewing. If the node is silent for too long, the lease expires and the processes that
 run such tasks are ended.
 
-Three threads are involved: the executor's delivers outcomes, gRPC's writes messages (`_messages`), and `remote-worker`
-reads messages and reconnects.
+Three threads are involved. The executor's thread delivers outcomes, a gRPC thread sends the messages that `_messages`
+yields, and the thread named `remote-worker` reads messages and reconnects.
 
 `WorkerSession` decides which messages to send and what the node's messages mean. This module does the I/O.
 """
@@ -261,7 +261,8 @@ class RemoteWorker:
     def _receive(self, message: pb.ToWorker) -> None:
         """Pass a message from the node to the session, and carry out the resulting instruction in the executor."""
         with self._changed:
-            instruction = self._session.receive(message, time.time() - time.monotonic())
+            monotonic_to_unix_s = time.time() - time.monotonic()
+            instruction = self._session.receive(message, monotonic_to_unix_s)
             self._changed.notify_all()
         match instruction:
             case RunTasks(tasks=tasks, checks=checks):

@@ -63,7 +63,7 @@ class ProcessEnds:
         return read_end
 
     def look(self) -> None:
-        """Close the pipes of processes that have exited. Call this often, and before each wait."""
+        """Poll the processes, and close the pipes of those that have exited. Call this often, and before each wait."""
         for pid in [pid for pid in self._pipes if self._has_ended(pid)]:
             os.close(self._pipes.pop(pid))
 

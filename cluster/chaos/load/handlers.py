@@ -27,7 +27,7 @@ from quorate.cluster.chaos.load.workload import BANK_VARIABLE, SPECIAL_VARIABLE
 from quorate.executor import Context, Retry, checks, handler
 
 MANY_RETRIES = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
-# The run kills nodes and workers, so a death is never the task's fault.
+# The run kills nodes and workers, so `TaskDied` is never the task's fault.
 RETRY = replace(MANY_RETRIES, on={"TaskDied": MANY_RETRIES})
 # How long a check allows for late writes of an interrupted run. It is short: a process that has exited writes no more.
 SETTLE_S = 0.1
@@ -141,7 +141,10 @@ if os.environ.get(SPECIAL_VARIABLE):
     def chaos_special(
         effects: str, task_type: str, number: int, work_s: float, padding: bytes, context: Context
     ) -> None:
-        """Record an effect. Lending a task again while it still runs would record two."""
+        """Record an effect. Lending a task again while it still runs would record two.
+
+        `padding` only makes some of these tasks large.
+        """
         _append(effects, task_type, number, work_s, context)
 
 

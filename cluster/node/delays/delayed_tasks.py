@@ -1,10 +1,15 @@
-"""Lists delayed tasks by due time, reading the delay tiers on request.
+"""Lists delayed tasks and pending retries, by reading them from Kafka on each request.
 
-The shortest tiers are read first, so the earliest tasks are found even if there are too many records to read them all.
+These tasks wait in *delay tiers*, Kafka topics in which every record waits equally long. The tiers with the shortest
+delays are read first, so the earliest tasks are found even if there are too many records to read them all.
 
-A delay tier is a Kafka topic in which every record waits equally long. `KeyService` is this node's access to the
-ledger, the state that Raft replicates. It shows which tasks are already executed, and which records an operator has
-replaced in order to run them early.
+A record stays in its tier even when it is obsolete, so two types of record are left out:
+
+- Records of tasks that are already executed.
+- Records that have been replaced. When an operator runs a delayed task early, a copy that is due now is stored, and an
+  ID that is derived from the original record (`replacement_of`) is marked as confirmed.
+
+Both facts are looked up in the *ledger*, the state that Raft replicates, through this node's `KeyService`.
 """
 
 from __future__ import annotations
@@ -25,20 +30,20 @@ from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.views import DelayedPage, DelayedView, UnfinishedPage
 from quorate.consensus import KeyService
 
-SCAN_S = 3.0
+SCAN_S = 3.0  # a scan stops after this time
 TASKS_MAX = 1000  # per response
-RECORDS_MAX = 100_000  # a request must not delay the node's own work for long
+RECORDS_MAX = 100_000  # a scan also stops after this many records, so that it does not delay the node's own work
 
 
 class _DelayedTask(NamedTuple):
-    key: int
+    key: int  # the task's ID
     record: Delayed
     envelope: Envelope
 
 
 class _ScanResult(NamedTuple):
-    scanned: int
-    total: int
+    scanned: int  # the number of records that were read
+    total: int  # an upper bound for the number of waiting records in all tiers
     is_complete: bool
 
 
@@ -46,11 +51,14 @@ class DelayedTasks:
     """Lists delayed tasks and pending retries. Thread-safe, because no state is kept between requests."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
-        self._kafka, self._keys = kafka, keys
+        self._kafka, self._ledger = kafka, keys
         self._topics, self._group = list(delay_topics(prefix)), delay_group(prefix)
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:
-        """List the delayed tasks of `handler`, or of all handlers if it is empty. Raises `Unavailable`."""
+        """Return the `limit` tasks that are due soonest, including retries, and the number that were found.
+
+        An empty `handler` matches all handlers. Raises `Unavailable`.
+        """
         found: dict[int, DelayedView] = {}
 
         def collect(tasks: Sequence[_DelayedTask]) -> None:
@@ -63,7 +71,10 @@ class DelayedTasks:
         )
 
     def unfinished(self, query: Query, timeout_s: float) -> UnfinishedPage:
-        """List one page of either the delayed tasks or the retries. Raises `Unavailable`."""
+        """Return the page after `query.cursor`, for the listing of unfinished tasks by state.
+
+        Unlike `page`, this returns either delayed tasks or retries, as `query.state` selects. Raises `Unavailable`.
+        """
         collector = FirstTasks(query)
 
         def collect(tasks: Sequence[_DelayedTask]) -> None:
@@ -83,22 +94,25 @@ class DelayedTasks:
         with OpenRecords(self._kafka, self._topics, group=self._group, timeout_s=timeout_s) as tiers:
             for records in tiers.read():
                 scanned += len(records)
-                on_tasks(self._not_due(records))
+                on_tasks(self._waiting_tasks(records))
                 if time.monotonic() >= deadline or scanned >= RECORDS_MAX:
                     return _ScanResult(scanned, tiers.total, scanned >= tiers.total)
             return _ScanResult(scanned, tiers.total, True)
 
-    def _not_due(self, records: Sequence[Record]) -> list[_DelayedTask]:
+    def _waiting_tasks(self, records: Sequence[Record]) -> list[_DelayedTask]:
         """Decode the records, without those that are due, replaced, executed or unreadable."""
         now_ms, found = time.time() * 1000, list[_DelayedTask]()
         for raw_key, value in records:
             try:
                 key, record = decode_key(raw_key), decode_delayed(value)
-                if record.due_ms > now_ms and not is_confirmed(self._keys, replacement_of(key, record)):
+                if record.due_ms <= now_ms:
+                    continue
+                is_replaced = is_confirmed(self._ledger, replacement_of(key, record))
+                if not is_replaced:
                     found.append(_DelayedTask(key, record, decode_envelope(record.value)))
             except RecordError:
                 continue  # it goes to the dead-letter queue when it is due
-        executed = self._keys.executed([one.key for one in found])
+        executed = self._ledger.executed([one.key for one in found])
         return [one for one, is_executed in zip(found, executed, strict=True) if not is_executed]
 
 

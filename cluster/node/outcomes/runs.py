@@ -20,7 +20,10 @@ OTHERS = "(others)"
 
 
 class NodeRuns:
-    """Builds the `RunsView`. `submitted`, `retried` and `dead` return counts by handler since the node started."""
+    """Builds the `RunsView`.
+
+    `submitted`, `retried` and `dead` (dead-lettered) return task counts by handler since the node started.
+    """
 
     def __init__(
         self,
@@ -42,7 +45,7 @@ class NodeRuns:
             self._history.update(RunTotals.of(self._executor.runs().values()), now_ms)
 
     def view(self, after_ms: int) -> RunsView:
-        """Return the totals, and the periods that started after `after_ms`."""
+        """Return the totals by handler, and the counts for each short period of time that began after `after_ms`."""
         runs = self._executor.runs()
         totals = RunTotals.of(runs.values())
         return RunsView(
