@@ -8,8 +8,8 @@ task, and returns the finished keys in batches. The loop adds them to the bitmap
 scheduling, no timeout and no Raft. A key is the integer ID of a task, and the Kafka key of its record. A real node's
 throughput is reported as a fraction of this ceiling.
 
-The loop prefetches as a node's consumers do. With its defaults, the client library stops fetching for a second after
-100,000 prefetched records, which halves the throughput.
+The loop prefetches as a node's consumers do. The Kafka client's default settings would halve the throughput, because
+they pause fetching for a second after 100,000 prefetched records.
 """
 
 from __future__ import annotations

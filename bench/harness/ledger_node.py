@@ -76,7 +76,7 @@ class Node:
         return results.as_json() | {"marks_per_s": marked / results.elapsed_s}
 
     def probe(self) -> dict[str, Any]:
-        """Start requesting a claim every `PROBE_EVERY_S`, without waiting for responses."""
+        """Start sending *probes* until `probe_end`: a claim every `PROBE_EVERY_S`, without waiting for responses."""
         self._probe_times = []
         self._probing.set()
         threading.Thread(

@@ -22,7 +22,8 @@ from quorate.executor.retries import DEATHS
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# As with Django's own backends, an exception fails the task. If its worker crashes, it gets `DEATHS` attempts.
+# As with Django's own backends, an exception fails the task. Only a worker crash is retried, with the number of
+# attempts that Quorate allows for crashes by default (`DEATHS`).
 RETRY = Retry(max_attempts=1, on={TaskDied: Retry(max_attempts=DEATHS)})
 OPTIONS = frozenset(inspect.signature(handler).parameters) - {"function", "name", "batch"}
 _ATTRIBUTE = "quorate_handler_options"

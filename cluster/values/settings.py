@@ -148,7 +148,8 @@ class NodeSettings:
             between=(32, 10_000_000),
         ),
     )
-    cluster: str = field(default="quorate", metadata={})  # for embedders: no flag
+    # The cluster's name. It has no flag, so only a program that creates a `Node` itself can set it.
+    cluster: str = field(default="quorate", metadata={})
     max_backlog_s: float = field(
         default=86_400.0,
         metadata=about(

@@ -59,7 +59,10 @@ class _MergedCommand(NamedTuple):
 
 
 class CommandBatch:
-    """The commands of one entry. Add the calls in order, then call `finish`."""
+    """The commands of one entry. Add the calls in order, then call `finish`.
+
+    `session` is the ID under which the ledger knows the calling node. Every merged command carries it.
+    """
 
     def __init__(self, session: int) -> None:
         self._session = session

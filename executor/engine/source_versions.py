@@ -135,9 +135,9 @@ class SourceVersions:
         return True
 
     def demote(self, name: str) -> None:
-        """Give a remote source without runners the lowest precedence.
+        """Let other sources take over the handler names of a source whose last remote worker has left.
 
-        Remove it if other sources provide all of its handlers.
+        The source gets the lowest precedence, or is removed if other sources provide all of its handlers.
         """
         if name not in self._entries or self.is_disabled(name):
             return
@@ -211,7 +211,7 @@ class SourceVersions:
 
     @property
     def is_watching(self) -> bool:
-        """Whether successful runs must be reported as well as failed ones."""
+        """Whether successful runs must be reported as well as failed ones, to end a trial or a run of failures."""
         return bool(self.failing) or any(entry.unproven for entry in self._entries.values())
 
     def unproven(self) -> frozenset[str]:

@@ -98,7 +98,7 @@ class RemoteWorkers:
             self._apply_session_state(runner, now)
 
     def look(self, now: float) -> None:
-        """Release sources that have no workers left, and check the timeouts of each worker."""
+        """Do the periodic checks: release sources that have no workers left, and apply each worker's timeouts."""
         for source in [source for source in self._possibly_empty_sources if not self._has_runner(source)]:
             self._possibly_empty_sources.discard(source)
             self._sources.emptied(source, now)

@@ -21,7 +21,8 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.ipc.frames import PROTOCOL, Message
 from quorate.executor.task import Sample, Status
 
-ResultRow = Sequence[Any]  # number, status, result, error, traceback, sample, output, fault
+# Number, status, result, error, traceback, sample, output, and fault (the details of a failure that decide on a retry).
+ResultRow = Sequence[Any]
 SampleRow = Sequence[Any]  # task number, followed by the fields of a `Sample`
 
 _ROW_FIELDS = 8

@@ -36,7 +36,7 @@ class RunnerProcess(Runner):
     """A local worker process. `pid` is 0 until it has been forked. `cause` explains its exit, if that is known."""
 
     def __init__(self, number: int, form: Form, slots: int, source: Source, log: LogForm | None = None) -> None:
-        super().__init__(number, "the worker process 0", source, slots)
+        super().__init__(number, "the worker process 0", source, slots)  # `forked` puts the real pid in the name
         self.form, self._log = form, log
         self.pidfd = -1
         self.cause = ""
@@ -77,7 +77,7 @@ class RunnerProcess(Runner):
         return bool(self.pid)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Publish the node's *lease*. Tasks that carry it may run until `until_s`."""
+        """Publish the node's *lease*, a numbered permission. Tasks that carry it may run until `until_s`."""
         self.table.hold(lease, until_s)
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:

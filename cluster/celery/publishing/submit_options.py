@@ -53,8 +53,10 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         due = max(now, eta or now)  # `expires_s` counts from the due time
         options["expires_s"] = max(MIN_EXPIRY_S, (expires - due).total_seconds())
     if (task_id := celery_options.get("task_id")) is not None:
-        # A task ID contains the task's key, which is Quorate's integer ID, and a random salt.
+        # A task ID contains the task's key, which is Quorate's integer ID, and a random salt. Without a
+        # `task_id`, the salt comes from the option "salt", which `submits.py` adds.
         options["key"] = key_of(task_id)
+    expires_before_due = options.get("expires_s") == MIN_EXPIRY_S
     metadata = CallMetadata(
         root_id=celery_options.get("root_id"),
         parent_id=celery_options.get("parent_id"),
@@ -62,7 +64,7 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         expires=None if expires is None else expires.isoformat(),
         ignore_result=celery_options.get("ignore_result"),
         headers=celery_options.get("headers") or None,
-        is_expired=options.get("expires_s") == MIN_EXPIRY_S or None,  # None instead of False, so it is not stored
+        is_expired=expires_before_due or None,  # None instead of False, so it is not stored
         priority=celery_options.get("priority"),
         queue=queue if isinstance(queue := celery_options.get("queue"), str) else None,
         salt=celery_options.get("salt") if task_id is None else parse_salt(str(task_id)),

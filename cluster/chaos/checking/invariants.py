@@ -33,9 +33,12 @@ INVARIANTS: dict[str, Invariant] = {
         "Exactly-once transfers happen once", checkers.find_duplicate_transfers
     ),
     "the sum of all accounts holds": Invariant("Account balances match the transfers", checkers.find_wrong_balances),
+    # A *check* tells the cluster whether an interrupted attempt took effect. An observing check only looks for the
+    # effect, and cannot stop an attempt that is still running.
     "exactly-once tasks whose check only looks have one effect": Invariant(
         "Slow exactly-once tasks with an observing check take effect once", checkers.find_duplicate_slow_effects
     ),
+    # A task is *lent* when the node that read it from Kafka passes it to another node to run.
     "backlogged and lent exactly-once tasks have one effect": Invariant(
         "Backlogged and lent exactly-once tasks take effect once", checkers.find_duplicate_moved_effects
     ),

@@ -15,7 +15,9 @@ from quorate.cluster.chaos.injection.proxy import Pair, Proxy, Rule
 from quorate.cluster.local.node_command import HOST
 
 PROXY_HOST = "127.0.0.2"  # Linux treats all of 127.0.0.0/8 as loopback
-_NODE = "a node"  # the source of every Kafka connection; the broker's port identifies the node
+# Stands for the node's end in every rule for a Kafka link. Each node has its own broker addresses, so the broker's end
+# is enough to identify the link.
+_NODE = "a node"
 
 
 class Direction(enum.Flag):

@@ -26,7 +26,7 @@ class Target(enum.Enum):
     MAJORITY = "a majority"
     ALL_NODES = "all nodes"
     BROKER = "the broker"
-    RELAY = "the relay of the outbox"
+    RELAY = "the relay of the outbox"  # the process that submits the tasks stored in a database's outbox table
 
 
 class Maintenance(enum.StrEnum):

@@ -27,8 +27,8 @@ ATTEMPT_TIMEOUT_S = 5.0
 RETRY_S = 0.1
 CANCEL_THREADS = 4
 BACKLOG_TIMEOUT_S = 60.0
-# The (task type, error code) pairs after which a task is skipped. The rate-limited backlog may be full. The handler of
-# the special tasks exists on only one node, which may be down.
+# The (task type, error code) pairs after which a task is skipped. `BACKLOGGED` tasks are rate-limited, so their queue
+# may be full. `SPECIAL` tasks have a handler that exists on only one node, which may be down.
 EXPECTED_REFUSALS = {(TaskType.BACKLOGGED, "resource-exhausted"), (TaskType.SPECIAL, "unknown-handler")}
 # The fields of `AcceptedSubmit` that have another name in the log file, whose format must not change.
 JSON_NAMES = {"task_type": "work", "requested_s": "asked_s"}

@@ -1,8 +1,16 @@
 """The periodic work on the index (`index.py`): commits, handovers, and the summary for other threads and nodes.
 
-The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. An *assignment*
-is one numbered period in which this node owns a partition. A *handover* passes the partition on gracefully, once the
-ledger (the state that Raft replicates) shows every task of it that may be running.
+The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. It has one
+*subqueue* for each queue in each partition. An unfinished task is in one of three states:
+
+- *Waiting*: it has not been dispatched yet.
+- *Dispatched*: it is in flight on this node, or `Lender` has lent it to another node to run.
+- *Held*: it is set aside, for example because it is running elsewhere. This includes tasks that are *in doubt*, for
+  which an operator must decide whether they took effect.
+
+An *assignment* is one numbered period in which this node owns a partition. It ends gracefully with a *handover* to the
+next owner. That owner relies on the *ledger*, the state that Raft replicates, to learn which tasks it must not start.
+The handover therefore waits until the ledger records each dispatched task as claimed by a node or as finished.
 """
 
 from __future__ import annotations
@@ -32,7 +40,7 @@ class Upkeep:
         self._index, self._held, self._lender, self._ledger, self._node = index, held, lender, ledger, node
         self._ordering = ordering
         self.leaving: set[int] = set()
-        self._commit_s = 0.0
+        self._next_commit_s = 0.0
 
     def progress(self, now: float) -> list[Progress]:
         """Return what to commit now, including the last commit of each partition that is ready to be handed over."""
@@ -40,8 +48,8 @@ class Upkeep:
         for assignment in list(filter(self._may_hand_over, self.leaving)):
             self.leaving.remove(assignment)
             found.append(partitions[assignment].progress(now, is_last=True))
-        if now >= self._commit_s:
-            self._commit_s = now + COMMIT_EVERY_S
+        if now >= self._next_commit_s:
+            self._next_commit_s = now + COMMIT_EVERY_S
             found += (each.progress(now) for each in partitions.values() if not each.is_leaving)
         return [progress for progress in found if progress is not None]
 
@@ -50,15 +58,18 @@ class Upkeep:
         counts: dict[tuple[str, str], QueueCount] = {}
         in_doubt = self._held.in_doubt()
         for subqueue in self._index.subqueues():
-            queue, waiting, held = subqueue.origin.queue, subqueue.waiting, self._held.counts.get(subqueue.origin, 0)
-            if queue != UNREADABLE:
+            origin = subqueue.origin  # identifies the queue and the partition
+            queue, waiting, held = origin.queue, subqueue.waiting, self._held.counts.get(origin, 0)
+            if queue != UNREADABLE:  # that queue has the records that are not tasks
                 # Tasks that wait behind another with their order key are outside the subqueue, but count as waiting.
-                ordered, since_ms = self._ordering.waiting_in(subqueue.origin)
-                if waiting:  # use the older time; 0 means that there is none
-                    since_ms = min(since_ms or subqueue.since_ms, subqueue.since_ms)
+                ordered, since_ms = self._ordering.waiting_in(origin)
+                # `since_ms` is when the oldest waiting task of either group was stored, or 0 if no task waits.
+                if waiting:
+                    since_ms = min(since_ms, subqueue.since_ms) if since_ms else subqueue.since_ms
                 waiting += ordered
-                dispatched = max(0, len(subqueue.open) - waiting - held)
-                one = QueueCount(
+                unfinished = len(subqueue.open)
+                dispatched = max(0, unfinished - waiting - held)
+                count = QueueCount(
                     queue.handler,
                     queue.kind,
                     queue.lane,
@@ -67,11 +78,11 @@ class Upkeep:
                     held=held,
                     queues=1,
                     since_ms=since_ms,
-                    in_doubt=in_doubt.get(subqueue.origin, 0),
+                    in_doubt=in_doubt.get(origin, 0),
                     ordered=ordered,
                 )
                 handler_kind = queue.handler, queue.kind
-                counts[handler_kind] = _sum(counts[handler_kind], one) if handler_kind in counts else one
+                counts[handler_kind] = _sum(counts[handler_kind], count) if handler_kind in counts else count
         partitions = self._index.partitions.values()
         return IndexSummary(
             counts=list(counts.values()),
@@ -82,12 +93,16 @@ class Upkeep:
         )
 
     def _may_hand_over(self, assignment: int) -> bool:
-        """Return whether the next owner can tell from the ledger about every task that may be running."""
-        keys = [*self._node.keys_from((Source.INDEX, assignment)), *self._lender.keys_from(assignment)]
-        return not (keys and unrecorded(self._ledger, keys))
+        """Return whether the ledger records every dispatched task of this assignment as claimed or finished."""
+        keys_in_flight = self._node.keys_from((Source.INDEX, assignment))  # a key is a task's integer ID
+        dispatched_keys = [*keys_in_flight, *self._lender.keys_from(assignment)]
+        if not dispatched_keys:
+            return True
+        missing_from_ledger = unrecorded(self._ledger, dispatched_keys)
+        return not missing_from_ledger
 
 
 def _sum(first: QueueCount, second: QueueCount) -> QueueCount:
-    """Add two counts, keeping the lane (cost class) of the older one."""
+    """Add two counts, keeping the lane (cost class) of the one whose oldest task has waited longer."""
     is_second_older = 0 < second.since_ms < (first.since_ms or math.inf)
     return add_counts(second, first) if is_second_older else add_counts(first, second)

@@ -1,7 +1,12 @@
 """Diagnoses within seconds why a secured Kafka rejects a node.
 
-The client library retries forever and reports only that no broker answers. The broker's reason arrives separately, in
-error events, which are collected here. A refusal that persists on a second try is a settings error, not an outage.
+A *refusal* is a failure of authentication or of the TLS handshake. After one, the client library retries forever and
+reports only that no broker answers. The reason arrives separately, in error events, which `Refusals` collects.
+
+`connect` tells a refusal from an outage. It works in *rounds*: each requests the cluster metadata and, if that fails,
+reads the error events. After a refusal it tries one more round, and then reports a settings error.
+
+`require_rights` checks that the ACLs let the node use its topics and consumer groups.
 """
 
 from __future__ import annotations
@@ -21,11 +26,14 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 
-ROUND_S = 0.5  # refusals are delivered only between two metadata requests
-ROUND_MAX_S = 8.0  # the timeout doubles up to this, or a slow answer would never arrive
-START_WITHIN_S = 60.0  # brokers and their DNS names may come up at the same time as the nodes
-FIRST_ROUND_S = 3.0
-RIGHTS_WITHIN_S = 3.0  # for a coordinator that is moving; an ACL that is missed here shows at the first commit
+# The timeout of a round. It starts short, because error events can be read only between rounds. It then doubles, so
+# that a slow broker has time to answer.
+ROUND_S, ROUND_MAX_S = 0.5, 8.0
+WARN_AFTER_S = 3.0  # how long `await_kafka` waits before it logs a warning
+START_WITHIN_S = 60.0  # how much longer it waits, because the brokers may be starting at the same time as the nodes
+# How long an ACL query is retried, for example while a group's coordinator moves. If it stays unanswered, the node
+# starts anyway, and a missing ACL is noticed at the first commit.
+RIGHTS_WITHIN_S = 3.0
 RETRY_S = 0.2
 LOG_INTERVAL_S = 60.0
 # The text of an error event: an optional broker address, the reason, and an optional note on the connection's state.
@@ -46,23 +54,23 @@ class Refusals:
         self._access, self._report = access, report
         self._report_at = 0.0
         self.last: str | None = None  # the explanation of the latest refusal
-        self._is_down = self._is_unreachable = False
+        self._all_brokers_down = self._connect_failed = False  # whether such an event has ever arrived
 
     def __call__(self, error: KafkaError) -> None:
-        sentence = refusal(self._access, error)
-        if sentence is None:
-            self._is_down |= error.code() == KafkaError._ALL_BROKERS_DOWN
-            self._is_unreachable |= "Connect to" in error.str() or "resolve" in error.str()
+        explanation = refusal(self._access, error)
+        if explanation is None:
+            self._all_brokers_down |= error.code() == KafkaError._ALL_BROKERS_DOWN
+            self._connect_failed |= "Connect to" in error.str() or "resolve" in error.str()
             return
-        self.last = sentence
+        self.last = explanation
         if self._report is not None and time.monotonic() >= self._report_at:
             self._report_at = time.monotonic() + LOG_INTERVAL_S
-            self._report(sentence)
+            self._report(explanation)
 
     @property
     def hung_up(self) -> bool:
         """Whether the port accepts connections but closes them without answering."""
-        return self._is_down and not self._is_unreachable
+        return self._all_brokers_down and not self._connect_failed
 
 
 def log_refusal(sentence: str) -> None:
@@ -113,16 +121,19 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
             f"invalid Kafka client properties: {why}; check --kafka-config, the [kafka] table of the configuration file "
             "and QUORATE_KAFKA_<PROPERTY>"
         ) from None
-    deadline, refused_before, round_s = time.monotonic() + timeout_s, False, ROUND_S
+    deadline, round_s = time.monotonic() + timeout_s, ROUND_S
+    is_last_chance = False
     while True:
         try:
             return admin, admin.list_topics(timeout=max(0.0, min(round_s, deadline - time.monotonic())))
         except KafkaException:
             admin.poll(0)  # delivers the error events to `refusals`
-        if refusals.last is not None and refused_before:
+        if refusals.last is None:
+            round_s = min(2 * round_s, ROUND_MAX_S)
+        elif is_last_chance:
             raise SettingsError(refusals.last)
-        refused_before = refusals.last is not None
-        round_s = ROUND_S if refused_before else min(2 * round_s, ROUND_MAX_S)
+        else:  # the first refusal: try one more short round
+            is_last_chance, round_s = True, ROUND_S
         if time.monotonic() >= deadline:
             hint = f", and security.protocol, which is {access.protocol}" if refusals.hung_up else ""
             raise Unavailable(
@@ -133,7 +144,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
 def await_kafka(kafka: KafkaAccess | str) -> None:
     """Wait until a broker answers. Raises `SettingsError` if Kafka refuses access, and `Unavailable` on a timeout."""
     try:
-        connect(kafka, FIRST_ROUND_S)
+        connect(kafka, WARN_AFTER_S)
     except Unavailable as error:
         _log.warning("waits_for_kafka within_s=%g why=%s", START_WITHIN_S, error)
         connect(kafka, START_WITHIN_S)
@@ -142,8 +153,11 @@ def await_kafka(kafka: KafkaAccess | str) -> None:
 def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str]) -> None:
     """Check the ACLs without which a node would wait forever. Raises `SettingsError` and `Unavailable`.
 
-    For a task topic, the *legacy* topics in which older versions stored its tasks are checked too, if they exist. Each
-    has a consumer group with the topic's name.
+    The node must be allowed to read and write `topics`, and to read `groups`. Nothing is checked on a PLAINTEXT
+    connection, which has no authenticated user.
+
+    Older versions stored tasks in other topics, the *legacy* topics, each with a consumer group of the same name. If
+    `topics` includes a task topic, those of its legacy topics that still exist are checked too, with their groups.
     """
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":
@@ -177,7 +191,7 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
     deadline = time.monotonic() + RIGHTS_WITHIN_S
     while True:
         found: dict[str, set[Any]] = {}
-        is_stale = False
+        should_retry = False
         for name, answer in ask().items():
             try:
                 allowed = answer.result(RIGHTS_WITHIN_S).authorized_operations
@@ -185,10 +199,10 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
                 code = error.args[0].code() if isinstance(error, KafkaException) else None
                 if code in (KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
                     found[name] = set()
-                is_stale = is_stale or code in STALE_METADATA
+                should_retry = should_retry or code in STALE_METADATA
             else:
                 if allowed:  # old brokers report none
                     found[name] = set(allowed)
-        if not is_stale or time.monotonic() >= deadline:
+        if not should_retry or time.monotonic() >= deadline:
             return found
         time.sleep(RETRY_S)

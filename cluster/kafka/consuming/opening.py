@@ -36,13 +36,17 @@ _log = logging.getLogger(__name__)
 
 
 class Opening(NamedTuple):
-    """The state of a partition in Kafka.
+    """Where to start reading a partition, and the bounds of its log.
+
+    Without a checkpoint, reading begins at `start`. A checkpoint already lists the unfinished offsets from `start` up
+    to its own position, so reading begins there instead. `position` is the right offset in both cases.
 
     Attributes:
         low: The first retained offset.
-        start: The oldest offset that may be unfinished.
+        start: The oldest offset that may be unfinished. This is normally the committed offset.
         end: The end of the log.
-        leader_epoch: No record below `position` has a higher epoch, unless the log was truncated.
+        leader_epoch: The leader epoch of the commit or of the checkpoint, whichever is higher. A record below
+            `position` with a still higher epoch shows that the log was truncated.
         checkpoint: The checkpoint to start from, if any.
         pointer: Where that checkpoint is stored.
     """
@@ -61,6 +65,7 @@ class Opening(NamedTuple):
 
 
 def epoch_of(item: Message | TopicPartition) -> int:
+    """Return the leader epoch of a record or a commit, or `UNKNOWN` (-1) if it has none."""
     epoch = item.leader_epoch if isinstance(item, TopicPartition) else item.leader_epoch()
     return UNKNOWN if epoch is None else epoch
 
@@ -68,7 +73,8 @@ def epoch_of(item: Message | TopicPartition) -> int:
 class Opener:
     """Reads the `Opening` of partitions.
 
-    It uses a consumer of `group` that has `RANGE_PROPERTIES`, in that consumer's thread.
+    `consumer` must belong to `group`, and be configured for reading short ranges of offsets (`RANGE_PROPERTIES` in
+    `rereading.py`). Call `open` only from the thread that uses that consumer.
     """
 
     def __init__(self, kafka: KafkaAccess, group: str, consumer: Consumer) -> None:
@@ -76,7 +82,7 @@ class Opener:
         self._ranges = RangeReader(consumer)
 
     def open(self, topic: str, numbers: Sequence[int], *, may_be_truncated: bool) -> dict[int, Opening]:
-        """Return the state of these partitions. Raises `KafkaException`.
+        """Return the `Opening` of each partition of `topic` in `numbers`, by partition number. Raises `KafkaException`.
 
         The search for a truncation is made only if `may_be_truncated` is set, or if the log ends before the committed
         offset. Any other truncation is noticed later, when the partition is read (`scanning.py`).
@@ -84,7 +90,8 @@ class Opener:
         commits = _committed(self._consumer, topic, numbers)
         lows, ends = self._offsets(topic, numbers, OFFSET_BEGINNING), self._offsets(topic, numbers, OFFSET_END)
         uncommitted = [number for number in numbers if commits[number].offset < 0 and lows[number] < ends[number]]
-        if uncommitted and topic != self._group:  # an older version's topic, whose group had the topic's name
+        # Older versions read each topic with a group of the same name. Where this group has no commit, use theirs.
+        if uncommitted and topic != self._group:
             with closing(assigned_consumer(self._kafka, topic)) as old_group:
                 commits |= _committed(old_group, topic, uncommitted)
         try:
@@ -93,6 +100,7 @@ class Opener:
             self._ranges.release()
 
     def _open(self, commit: TopicPartition, low: int, end: int, may_be_truncated: bool) -> Opening:
+        """Return the `Opening` of one partition: first correct for a truncation, then read the checkpoint."""
         partition, epoch = (commit.topic, commit.partition), epoch_of(commit)
         start = max(low, commit.offset)
         if may_be_truncated or start > end:
@@ -108,18 +116,19 @@ class Opener:
         if pointer is None or pointer.position <= start or pointer.stop > end:
             return opening
         records = self._ranges.read(partition, pointer.first, pointer.stop, time.monotonic() + CHECKPOINT_S)
-        pieces = [record for record in records if is_checkpoint(record.value())]
+        checkpoint_records = [record for record in records if is_checkpoint(record.value())]
         try:
-            checkpoint = find_checkpoint(pointer, [piece.value() or b"" for piece in pieces], start)
+            checkpoint = find_checkpoint(pointer, [record.value() or b"" for record in checkpoint_records], start)
         except RecordError as error:
             _log.warning("checkpoint_ignored topic=%s partition=%d why=%s", *partition, error)
             return opening
-        return Opening(low, start, end, max(epoch, epoch_of(pieces[0])), checkpoint, pointer)
+        return Opening(low, start, end, max(epoch, epoch_of(checkpoint_records[0])), checkpoint, pointer)
 
     def _epoch_at(self, partition: PartitionId, offset: int, end: int) -> int:
-        """Return the leader epoch of a record, or 0 if it has none.
+        """Return the leader epoch of the record at `offset`, or 0 if it has none.
 
-        A commit without an epoch has -1, so every record counts as newer than such a commit.
+        The result is never `UNKNOWN` (-1). If the commit's epoch is unknown, every record therefore counts as newer,
+        and the search for a truncation ends at the first retained offset.
         """
         record = next(self._ranges.read(partition, offset, end, time.monotonic() + ASK_S), None)
         if record is None:

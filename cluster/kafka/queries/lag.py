@@ -1,9 +1,12 @@
 """Reads the consumer lag of topics, and where their partitions begin and end.
 
-An `AdminClient` must not be used for this, because it can crash the process: when asked for committed offsets while the
-coordinator is starting or moving (librdkafka issue 5040), and when asked for the ends of partitions whose leader it
-does not know (seen with librdkafka 2.16.0). A node's own consumers do not answer while another thread polls them. These
-classes therefore have a consumer that subscribes to nothing.
+Each class here makes its requests through a consumer of its own that subscribes to nothing. The two obvious
+alternatives do not work:
+
+- An `AdminClient` can crash the process. It does so when asked for committed offsets while the coordinator is starting
+  or moving (librdkafka issue 5040), and when asked for the ends of partitions whose leader it does not know (seen with
+  librdkafka 2.16.0).
+- The consumers that read a node's tasks do not answer while another thread polls them.
 """
 
 from __future__ import annotations
@@ -21,15 +24,21 @@ from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 
-PARTITIONS_EVERY_S = 60.0  # partitions may be added manually, and topics may be created later
-MONITOR_S = 0.5
+PARTITIONS_EVERY_S = 60.0  # how often the list of partitions is refreshed, to find new partitions and topics
+MONITOR_TIMEOUT_S = 0.5
 
 
 class LagReader:
-    """Compares the offsets of one group with the ends of those `topics` that exist. It is not thread-safe.
+    """Measures the lag of one consumer group on those `topics` that exist. It is not thread-safe.
 
-    `monitor` is a consumer that the node keeps open anyway. While there is no lag, it is enough to see that nothing was
-    written, so the reader closes its own client.
+    The optional `monitor` saves a client while the topics are idle. It is a consumer of any group that the node keeps
+    open anyway. Once the lag is zero, it stays zero until an end offset changes. `read` then only checks the end
+    offsets through `monitor`, and closes the reader's own client when that has become idle.
+
+    Attributes:
+        committed: The group's committed offset in each partition that has one, as of the last `read`.
+        ends: The end offset of each partition, as of the last `read`.
+        open: The lag of each partition, in records, as of the last `read`.
     """
 
     def __init__(
@@ -38,32 +47,35 @@ class LagReader:
         self._topics, self._monitor = topics, monitor
         self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), group))
         self._partitions: list[PartitionRef] = []
-        self._partitions_until = 0.0
-        self.committed: dict[PartitionRef, int] = {}  # this and the next two are as of the last `read`
+        self._refresh_partitions_at = 0.0
+        self.committed: dict[PartitionRef, int] = {}
         self.ends: dict[PartitionRef, int] = {}
-        self.open: dict[PartitionRef, int] = {}  # the number of uncommitted records
+        self.open: dict[PartitionRef, int] = {}
 
     def close(self) -> None:
         self._client.close()
 
     def read(self, timeout_s: float = 5.0) -> dict[str, int]:
-        """Return the number of uncommitted records by topic. Raises `Unavailable`."""
+        """Return the lag of each topic, in records. Raises `Unavailable`."""
         if self._is_still_empty():
             self._client.close_if_idle()
             return dict.fromkeys(self._topics, 0)
         try:
             with self._client.use(timeout_s) as client:
                 self._refresh_partitions(client, timeout_s)
-                # With commits read before ends, a task that moves between topics may count twice but is not missed.
+                # Read the commits before the ends. A task that moves from one topic to another in between may then be
+                # counted twice, but is never missed.
                 parts = committed_offsets(
                     client, [TopicPartition(*partition) for partition in self._partitions], timeout_s
                 )
                 committed = {(one.topic, one.partition): one.offset for one in parts if one.offset >= 0}
                 ends = offsets_at(client, self._partitions, OFFSET_END, timeout_s)
-                uncommitted = [partition for partition, end in ends.items() if partition not in committed and end > 0]
-                begins = offsets_at(client, uncommitted, OFFSET_BEGINNING, timeout_s) if uncommitted else {}
+                without_commit = [
+                    partition for partition, end in ends.items() if partition not in committed and end > 0
+                ]
+                begins = offsets_at(client, without_commit, OFFSET_BEGINNING, timeout_s) if without_commit else {}
         except KafkaException as error:
-            self._partitions_until = 0.0
+            self._refresh_partitions_at = 0.0
             raise Unavailable(f"the backlog cannot be read from Kafka: {error}") from error
         self.committed, self.ends = committed, ends
         # A partition without a commit counts from its first retained record.
@@ -79,16 +91,16 @@ class LagReader:
     def _is_still_empty(self) -> bool:
         """Return whether the last read found no lag, and the monitor shows that nothing has been written since."""
         if self._monitor is not None and self.open and not any(self.open.values()):
-            with suppress(KafkaException, Unavailable), self._monitor.use(MONITOR_S) as client:
-                self._refresh_partitions(client, MONITOR_S)
-                return offsets_at(client, self._partitions, OFFSET_END, MONITOR_S) == self.ends
+            with suppress(KafkaException, Unavailable), self._monitor.use(MONITOR_TIMEOUT_S) as client:
+                self._refresh_partitions(client, MONITOR_TIMEOUT_S)
+                return offsets_at(client, self._partitions, OFFSET_END, MONITOR_TIMEOUT_S) == self.ends
         return False
 
     def _refresh_partitions(self, client: Consumer, timeout_s: float) -> None:
         now = time.monotonic()
-        if now >= self._partitions_until:
+        if now >= self._refresh_partitions_at:
             self._partitions = partitions_in(client, self._topics, timeout_s)
-            self._partitions_until = now + PARTITIONS_EVERY_S
+            self._refresh_partitions_at = now + PARTITIONS_EVERY_S
 
 
 class TopicEnds:
@@ -96,10 +108,11 @@ class TopicEnds:
 
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
+        # A consumer needs a group name, although this one never joins the group or reads its offsets.
         self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), "unused"))
         self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
         self._partitions: list[PartitionRef] = []
-        self._partitions_until = 0.0
+        self._refresh_partitions_at = 0.0
 
     def read(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:
         """Return the end offset of each partition. Raises `Unavailable`."""
@@ -113,12 +126,12 @@ class TopicEnds:
         try:
             with self._client.use(timeout_s) as client:
                 now = time.monotonic()
-                if now >= self._partitions_until:
+                if now >= self._refresh_partitions_at:
                     partitions = partitions_in(client, self._topics, timeout_s)
                     if missing := set(self._topics) - {topic for topic, _ in partitions}:
                         # Another node may have just created the topic. Leaving it out would report it as empty.
                         raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
-                    self._partitions, self._partitions_until = partitions, now + PARTITIONS_EVERY_S
+                    self._partitions, self._refresh_partitions_at = partitions, now + PARTITIONS_EVERY_S
                 return offsets_at(client, self._partitions, which, timeout_s)
         except KafkaException as error:
             raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
@@ -135,8 +148,10 @@ def offsets_at(
 ) -> dict[PartitionRef, int]:
     """Return the `OFFSET_END` or `OFFSET_BEGINNING` offset of each partition.
 
-    The protocol accepts both constants as timestamps. All partitions share one request, because every request waits for
-    the consumer's current fetch. Raises `KafkaException` or `Unavailable`.
+    `offsets_for_times` accepts both constants in place of a timestamp. All partitions share one request, because on a
+    consumer that is also fetching records, every request has to wait for the current fetch.
+
+    Raises `KafkaException` or `Unavailable`.
     """
     if not partitions:
         return {}

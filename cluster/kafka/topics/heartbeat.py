@@ -96,21 +96,25 @@ class Heartbeat:
 def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> bool:
     """Return whether a node is still running after `within_s`, which must exceed `SILENCE_S`. Raises `Unavailable`.
 
-    It returns immediately if all nodes have shut down gracefully.
+    It watches the list of entries, and the result is:
+
+    - False as soon as the list is empty, which means that all nodes have shut down gracefully.
+    - False once the list has not changed for `SILENCE_S`, which means that the remaining nodes are dead.
+    - True if the list has changed, and neither of these has happened after `within_s`.
     """
     topic = owner_topic(prefix)
-    topics = [topic, tasks_topic(prefix)]
+    topics = [topic, tasks_topic(prefix)]  # a node that may not use the owner topic commits to the task topic
     with closing(_client(kafka, topic)) as client:
         try:
-            entries = _read(client, topics, within_s)[1]
+            _, entries = _read(client, topics, within_s)
             started_at = changed_at = read_at = time.monotonic()
             while entries and read_at - changed_at < SILENCE_S:
-                # A changed list proves that a node was running. Wait up to `within_s` for it to stop or fall silent.
-                if changed_at > started_at and read_at - started_at >= within_s:
+                has_changed = changed_at > started_at
+                if has_changed and read_at - started_at >= within_s:
                     return True
                 time.sleep(POLL_S)
                 before, read_at = entries, time.monotonic()
-                entries = _read(client, topics, ASK_S)[1]
+                _, entries = _read(client, topics, ASK_S)
                 if entries != before:
                     changed_at = time.monotonic()
         except KafkaException as error:

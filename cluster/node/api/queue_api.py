@@ -1,4 +1,13 @@
-"""The node's API methods for listing unfinished tasks and running delayed ones early."""
+"""The node's API methods for listing unfinished tasks and running delayed ones early.
+
+No single node knows all unfinished tasks, so each state is listed in its own way:
+
+- Waiting: every node reports the unfinished offsets in its Kafka partitions, and this node reads those records.
+- Running: every node reports its running tasks, and this node merges the lists.
+- Delayed and retrying: this node searches the Kafka topics in which such tasks wait.
+
+A page is flagged as incomplete if a node did not reply in time. A task's *key* is its integer ID.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +72,9 @@ class QueueApi:
         return self._components.delayed.page(handler, limit, timeout_s)
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
-        """Make delayed tasks and retries due immediately. A repeated call also applies to a retry that is newer.
+        """Make delayed tasks and retries due immediately.
+
+        The call is not idempotent. If a task has run and failed since an earlier call, its next retry becomes due too.
 
         Args:
             keys: The task keys.
@@ -77,18 +88,25 @@ class QueueApi:
 
     def _waiting(self, query: Query, timeout_s: float) -> UnfinishedPage:
         """Ask all nodes for the offsets of their unfinished tasks, and read those that are not running from Kafka."""
-        parts = self._components.queues
-        replies = parts.peers.ask(query, timeout_s / 4).values()
-        running = {key for reply in replies for key in reply.running_keys}
-        rows = parts.waiting.read(query, [part for reply in replies for part in reply.parts], running, timeout_s / 2)
-        owned = {number for reply in replies for number in reply.owned}
+        components = self._components.queues
+        # The two steps share the timeout, and leave part of it for the response.
+        replies = components.peers.ask(query, timeout_s / 4).values()
+        running_keys = {key for reply in replies for key in reply.running_keys}
+        unfinished_offsets = [part for reply in replies for part in reply.parts]
+        rows = components.waiting.read(query, unfinished_offsets, running_keys, timeout_s / 2)
         # The list is complete only if the owners of all partitions have replied.
-        return merged_page(query, rows, is_complete=0 < parts.partition_count() <= len(owned))
+        reported_partitions = {number for reply in replies for number in reply.owned}
+        partition_count = components.partition_count()  # 0 if it is unknown
+        is_complete = partition_count > 0 and len(reported_partitions) >= partition_count
+        return merged_page(query, rows, is_complete=is_complete)
 
     def _running(self, query: Query, timeout_s: float) -> UnfinishedPage:
         """Merge the running tasks that the nodes report. The page is complete if every live node has replied."""
-        replies, collector = self._components.queues.peers.ask(query, timeout_s / 2), FirstTasks(query)
-        for reply in replies.values():
-            collector.add(reply.tasks, reply.stop)
-        nodes = {session.node for session in self._components.queues.keys.sessions() if session.open}
-        return collector.page(is_complete=nodes <= replies.keys())
+        components = self._components.queues
+        replies_by_node = components.peers.ask(query, timeout_s / 2)
+        collector = FirstTasks(query)  # keeps only the first page of tasks after the query's cursor
+        for reply in replies_by_node.values():
+            collector.add(reply.tasks, reply.stop)  # `stop` is where the node cut its list short, if it did
+        # A node counts as live while it has an open session in the state that Raft replicates.
+        live_nodes = {session.node for session in components.keys.sessions() if session.open}
+        return collector.page(is_complete=live_nodes <= replies_by_node.keys())

@@ -1,11 +1,15 @@
-"""Carries out the instructions of `FastPath`, and feeds marks and Kafka's acknowledgments back to it.
+"""Performs the I/O of the fast path, which runs the first attempt of an at-least-once task.
 
-The fast path runs the first attempt of an at-least-once task, which needs no claim. The flow thread owns this object.
-It handles up to a hundred thousand tasks per second, so it works in batches wherever it can.
+The *ledger* is the state that Raft replicates, and `KeyService` is this node's access to it. It knows a task by its
+*key*, an integer ID. Other tasks need a *claim* in the ledger, the exclusive right to run them, before they start. The
+fast path skips the claim, and only writes a *mark* afterwards, which records the task as finished. A mark is
+*overtaken* if another node has taken over the task in the meantime.
 
-The flow thread is the one thread that owns a node's queues and its tasks in flight. `KeyService` is this node's access
-to the ledger, the state that Raft replicates. A *claim* there is the exclusive right to run a task, and a *mark*
-records the task as executed. A mark is *overtaken* if another node has taken over the task in the meantime.
+`FastPath` makes the decisions: it is a state machine that receives events and returns instructions. `FastPathTasks`
+carries out those instructions, by writing to Kafka and to the ledger, and reports the answers back as new events.
+
+Only the *flow thread*, which owns a node's queues and its tasks in flight, uses this module. It handles up to a hundred
+thousand tasks per second, so it works in batches wherever it can.
 """
 
 from __future__ import annotations
@@ -45,7 +49,15 @@ ToStore = StoreResults | StoreDead
 
 
 class FastPathTasks:
-    """Appends the tasks to offer to the executor to `runs`, and completed or returned records to `settled`."""
+    """Connects a `FastPath` to Kafka and the ledger. The flow thread passes events to `handle`, and calls `turn` often.
+
+    Results go to two lists, which the caller empties. `runs` receives the tasks that the executor should run. `settled`
+    receives the Kafka records that the fast path is done with: `Complete` if their offsets may be committed, and
+    `GiveBack` if they must be dispatched again.
+
+    `store` writes to Kafka, and retries until the write is acknowledged. `notes` collects finished runs for the run
+    history.
+    """
 
     def __init__(
         self,
@@ -90,12 +102,17 @@ class FastPathTasks:
                 self.handle(Stored(keys=[key]))
 
     def turn(self, now: float, *, is_awaited: bool) -> None:
-        """Process what was stored and marked, and send new marks. Unless `is_awaited`, they are sent less often."""
+        """Process Kafka's acknowledgments and the ledger's answers, and then send the pending marks.
+
+        `is_awaited` says whether anything may be waiting for the marks, such as a client that wants a result. If not,
+        the marks of successful tasks are sent less often.
+        """
         self._ledger_calls.is_awaited = is_awaited
         for request, positions in self.store.stored(now):
             self._stored(request, positions)
         self.store.send_again(now)
         for event in self._ledger_calls.events(now):
+            # The fast path sends only marks to the ledger, so no other kind of answer can arrive.
             assert isinstance(event, MarkAnswered), "nothing else is asked here"
             keys = event.keys
             if ExecuteAnswer.OVERTAKEN in event.answers:
@@ -105,7 +122,9 @@ class FastPathTasks:
                 self.overtaken += len(overtaken)
                 self.handle(Overtaken(keys=overtaken, outcome=event.outcome))
             if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
-                self._notes.ended(*self.fast_path.values(self._notes.chosen(keys)), RunState(event.outcome))
+                # Add these tasks to the run history, which keeps only a sample of them.
+                sampled_keys, record_values = self.fast_path.values(self._notes.chosen(keys))
+                self._notes.ended(sampled_keys, record_values, RunState(event.outcome))
             self.counters["marked"] += len(keys)
             self.counters[event.outcome] += len(keys)
             self.handle(Marked(keys=keys))
@@ -123,10 +142,13 @@ class FastPathTasks:
                 records = list(zip(map(encode_key, keys), results, strict=True))
                 self.store.store(instruction, results_topic(self._prefix), records)
             case StoreDead(key=key, value=value, queue=queue):
+                # Write to the dead-letter topic. A record that is not a task has no key or queue, and is kept as it is.
                 raw_key, topic = instruction.raw_key, ""
                 if key is not None and queue is not None:
                     self._notes.note(key, value, RunState.DEAD, error=instruction.reason)
                     self.dead_lettered[decode_envelope(value).handler] += 1
+                    # A dead-letter record has no queue header. The tenant is therefore stored in the value, and the
+                    # queue's lane (cost class) and priority are stored in the form of a topic name.
                     raw_key, value = encode_key(key), with_tenant(value, queue.tenant)
                     topic = lane_topic(self._prefix, queue.lane, queue.priority)
                 dead = encode_dead(instruction.reason, value, topic=topic)

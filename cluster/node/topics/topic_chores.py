@@ -56,7 +56,7 @@ class TopicChores:
         while not self._thread.stopping.is_set():
             if self._is_leader():
                 self._run_as_leader()
-            self._owner.update()
+            self._owner.update()  # only the leader changes the record
             self._thread.stopping.wait(POLL_S)
 
     def _is_leader(self) -> bool:
@@ -72,7 +72,7 @@ class TopicChores:
                 self._owner.update()
                 try:
                     self.delayed = sum(lag.read().values())
-                    self._settled.sweep()
+                    self._settled.sweep()  # deletes the old dead-letter records that are no longer needed
                 except Unavailable as error:
                     self.delayed = None
                     _log.debug("backlog_unknown why=%s", error)
