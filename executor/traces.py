@@ -1,7 +1,7 @@
 """Creates OpenTelemetry spans around submits and runs.
 
-Only this module uses the library, and never imports it before the program has. A program without OpenTelemetry gets no
-spans and pays one dictionary lookup.
+Only this module uses the library, and only if the application has already imported it. An application without
+OpenTelemetry gets no spans and pays one dictionary lookup.
 
 Trace context passes between programs as a W3C `traceparent`. Names and attributes follow the semantic conventions for
 messaging, with the handler as the destination and the task as the message.

@@ -32,6 +32,7 @@ _HOST: Final = "127.0.0.1"
 _STARTED: Final = b"Kafka Server started"
 _POLL_S: Final = 0.05
 _FORMAT_TIMEOUT_S: Final = 60.0
+_START_TIME_TOLERANCE_MS: Final = 1500  # a process whose start time differs by more has only reused the PID
 _SETTINGS: Final = """\
 process.roles=broker,controller
 node.id=1
@@ -100,7 +101,7 @@ class DevBroker:
         self.port: int = port or saved.get("port") or free_ports(1)[0]
         self._controller_port: int = saved.get("controller_port") or free_ports(1)[0]
         self._protocols, self._properties = dict(listeners or {}), dict(properties or {})
-        self._first, self._version = joins, version
+        self._first_broker, self._version = joins, version
         self._ports = {name: free_ports(1)[0] for name in self._protocols}
         self._advertised_host = listeners_dialled_at
 
@@ -224,7 +225,7 @@ class DevBroker:
             more_advertised="".join(f",{name}://{self.address_of(name)}" for name in self._ports),
             more_protocols="".join(f",{name}:{protocol}" for name, protocol in self._protocols.items()),
         )
-        overrides = self._joining_properties(self._first) if self._first else {}
+        overrides = self._joining_properties(self._first_broker) if self._first_broker else {}
         if self._has_fixed_quorum:
             overrides["controller.quorum.voters"] = f"1@{_HOST}:{self._controller_port}"
         # Later entries override earlier ones.
@@ -256,9 +257,10 @@ class DevBroker:
 
     def _format(self, java: Path, classpath: str, settings: Path) -> None:
         """Format the storage with a new cluster ID, or with the ID of the cluster that this broker joins."""
+        # The zero byte keeps the ID from starting with "-", which would look like a command-line option.
         new_cluster_id = base64.urlsafe_b64encode(b"\x00" + uuid.uuid4().bytes[1:]).rstrip(b"=").decode()
-        format_options = ["-t", new_cluster_id if self._first is None else self._first._cluster_id()]
-        if self._first is None and not self._has_fixed_quorum:
+        format_options = ["-t", new_cluster_id if self._first_broker is None else self._first_broker._cluster_id()]
+        if self._first_broker is None and not self._has_fixed_quorum:
             format_options.append("--standalone")
         with creating_archive(java, kafka_jars(self._version)) as jvm_options:
             command = [str(java), "-XX:TieredStopAtLevel=1", *jvm_options, "-cp", classpath, "kafka.tools.StorageTool"]
@@ -342,7 +344,7 @@ def _running_process(pid: int, started_ms: int) -> psutil.Process | None:
     """Return the process, or None if it has exited or its PID has been reused."""
     try:
         process = psutil.Process(pid) if pid > 0 else None
-        if process is None or abs(process.create_time() * 1000 - started_ms) > 1500:
+        if process is None or abs(process.create_time() * 1000 - started_ms) > _START_TIME_TOLERANCE_MS:
             return None
     except psutil.Error:
         return None

@@ -37,7 +37,8 @@ class ApiServer:
         address: The `host:port` to bind.
         is_ready: Reports readiness to the health service.
         guard: The TLS and token settings. By default there are none.
-        submits_at: The submit port's local address and advertised port number, where 0 means the bound port.
+        submits_at: The `host:port` to bind for the submit port, and the port number to advertise to clients (0 for the
+            port that was bound). None disables the submit port.
         await_majority: Waits for a Raft quorum, given a timeout, before an operator's change. None without Raft.
     """
 

@@ -77,7 +77,7 @@ class Guard:
         return None
 
 
-class _TokenCheck(grpc.ServerInterceptor):  # type: ignore[type-arg]  # its stubs have arguments, it has none
+class _TokenCheck(grpc.ServerInterceptor):  # type: ignore[type-arg]  # generic only in the type stubs
     """Aborts the calls that the guard refuses. Other services, such as the health check, need no token."""
 
     def __init__(self, guard: Guard) -> None:
@@ -108,7 +108,10 @@ def _refusing_handler(code: grpc.StatusCode, message: str) -> Any:
 def _credentials(
     settings: NodeSettings, *, with_tokens: bool
 ) -> tuple[grpc.ServerCredentials, RenewedContext] | tuple[None, None]:
-    """Load the TLS files. Without tokens, clients must present a certificate from the cluster's authority."""
+    """Load the TLS files, and return the credentials for gRPC and the TLS context for the submit port.
+
+    Without tokens, clients must present a certificate from the cluster's authority.
+    """
     if not settings.api_tls or settings.tls_dir is None:
         return None, None
     files = TlsFiles.of_node(settings.tls_dir, settings.listen)

@@ -6,8 +6,8 @@ to run it, retry it or move it to the dead-letter queue. This module only carrie
 - Ledger instructions go to a real *ledger*, the state that a cluster replicates with Raft. The ledger records which
   node has the exclusive right to run a task (a *claim*), and the task's outcome.
 - Store instructions, which a node would write to Kafka, go to a callback.
-- A run of the handler is left in `pending` for the caller, who reports its end to `finish`. So is a *check*, a function
-  that tells whether an earlier run took effect.
+- A run of the handler, or of a *check* (a function that tells whether an earlier run took effect), is left in `pending`
+  for the caller, who reports its end to `finish`.
 
 The state machine's timers (the wait before a check, and the pauses between inconclusive checks) run on a private clock
 that jumps ahead, so a test never waits for them.
@@ -88,14 +88,15 @@ class Delivery:
                 return events.FailAnswered(keys=keys, owns=perform(operations.fail(pairs)))
             case instructions.MarkClaimed(pairs=pairs, outcome=outcome):
                 return events.MarkAnswered(keys=keys, answers=perform(operations.execute(pairs, outcome)))
-            case instructions.Doubt(why=why):
+            case instructions.Doubt(why=why):  # it is unknown whether the task took effect
                 self._store(instruction, self.record)
                 return events.DoubtAnswered(keys=keys, doubted=set(perform(operations.doubt(keys, why))))
             case instructions.StoreResults() | instructions.StoreRetry() | instructions.StoreDead():
                 self._store(instruction, self.record)
                 return events.WriteAcked(keys=keys)
             case instructions.Run(tasks=tasks) | instructions.Check(tasks=tasks):
-                [self.pending], self.is_check = tasks, isinstance(instruction, instructions.Check)
+                [self.pending] = tasks  # there is only one record, and so exactly one task
+                self.is_check = isinstance(instruction, instructions.Check)
             case instructions.Complete() | instructions.GiveBack():
                 pass  # there are no offsets, and an unfinished record stays queued
             case instructions.Stop() | instructions.MarkUnclaimed():

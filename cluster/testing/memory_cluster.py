@@ -74,9 +74,10 @@ class SubmittedTask:
 
 
 class MemoryCluster(MemoryQueues):
-    """An in-memory cluster. Not thread-safe. `now_ms` returns the wall clock, rounded up.
+    """An in-memory cluster. Not thread-safe.
 
-    `arguments_of` returns the arguments of a task as its handler receives them.
+    `now_ms` returns the wall-clock time, rounded up to a millisecond. `arguments_of` returns the arguments of a task as
+    its handler receives them. The attribute `tasks` holds the tasks, and `recurring` the schedules.
     """
 
     def __init__(
@@ -156,7 +157,7 @@ class MemoryCluster(MemoryQueues):
             record = StoredRecord(partition=0, offset=0, stored_ms=self._now_ms(), key=b"", value=block)
             runs_left = None if position is None else position[1]
             search.scan(record, runs_left)
-        has_more = search.is_full and search.cursor != "0:0"
+        has_more = search.is_full and search.cursor != "0:0"  # "0:0" means that the only record has no runs left
         cursor = search.cursor if has_more else ""
         return HistoryPage(runs=tuple(search.found), cursor=cursor, looked=1, total=1, back_to_ms=search.back_to_ms)
 
@@ -194,6 +195,7 @@ class MemoryCluster(MemoryQueues):
         self.recurring.change(verb, name, key=key, who=who)
 
     def schedules(self, names: Sequence[str], *, after: str, coming: int, timeout_s: float) -> SchedulesPage:
+        """Return the schedules whose names sort after `after`, each with up to `coming` upcoming fire times."""
         return self.recurring.page(names, after=after, coming=coming)
 
     def output(self, key: int) -> None:

@@ -1,9 +1,16 @@
 """Connects clients to an in-memory cluster by calling the server's code directly, without sockets.
 
-Errors therefore have the same classes and messages as over gRPC.
+Errors therefore have the same classes and messages as over gRPC. Each client gets a `Transport`, its set of I/O
+functions.
 
-Each client gets a `Transport`, its set of I/O functions. Tasks run inside these calls: before a wait is answered, and
-in eager mode (`at_once`) after any call that makes them due. `drive` runs such steps to their end.
+The cluster has no workers, so tasks run inside the clients' calls, which have three phases:
+
+1. If the call waits for tasks or counts them, those tasks may run first.
+2. The server's code answers the call.
+3. In *eager mode* (`at_once`), the tasks that the call has made due run.
+
+`TaskRuns` decides which tasks run. Its methods return *steps*: generators that yield the tasks to run and the times to
+sleep. `drive` carries out the steps for a blocking client, and `drive_awaited` for an asyncio client.
 """
 
 from __future__ import annotations
@@ -62,7 +69,10 @@ class _AbortedCall(Exception):
 
     def __init__(self, code: Any, details: str, trailer: Sequence[tuple[str, str]]) -> None:
         super().__init__(details)
-        self.code, self.details, self.trailing_metadata = lambda: code, lambda: details, lambda: trailer
+        # These are methods in gRPC's error.
+        self.code = lambda: code
+        self.details = lambda: details
+        self.trailing_metadata = lambda: trailer
 
 
 class _CallContext:
@@ -103,7 +113,11 @@ class MemoryTransports:
             return self._cluster.submitted
 
     def blocking(self, send: SendBatch, timeout_s: float, access: object) -> Transport:
-        """Return the transport for a `Client`. `send` is the client's function that submits a batch."""
+        """Return the transport for a blocking `Client`.
+
+        `send` is the client's function that submits a batch, and `timeout_s` the timeout of one submit. `access` holds
+        the client's credentials, which an in-memory cluster ignores.
+        """
 
         def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
             drive(self._steps_before(method, request))
@@ -127,7 +141,7 @@ class MemoryTransports:
         )
 
     def awaited(self, send: AsyncSendBatch, timeout_s: float, access: object) -> Transport:
-        """Return the transport for an `AsyncClient`. See `blocking`."""
+        """Return the transport for an `AsyncClient`. The parameters are those of `blocking`."""
 
         async def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
             await drive_awaited(self._steps_before(method, request))
@@ -157,9 +171,11 @@ class MemoryTransports:
             case "Wait":
                 return self.runs.wait_for(request.keys, request.timeout_s)
             case "Count":
-                return self.runs.run_if_in_handler([key for part in decode_runs(request.runs) for key in part])
+                # A handler may be counting tasks that it has just submitted, which otherwise run after it returns.
+                key_ranges = decode_runs(request.runs)  # these "runs" are ranges of consecutive keys
+                return self.runs.run_if_in_handler([key for key_range in key_ranges for key in key_range])
             case _:
-                return self.runs.run_if_in_handler(())  # no steps
+                return self.runs.run_if_in_handler(())  # without keys, this generator yields nothing
 
     def _answer(self, method: str, request: Any, timeout_s: float) -> tuple[Any, list[int]]:
         """Return the response, and the keys that are now due to run in eager mode."""

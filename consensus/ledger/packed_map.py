@@ -2,7 +2,7 @@
 
 Each shard is a small dict packed with msgpack. Every read unpacks it and every change packs it again, which takes
 microseconds for a few entries. The 2^16 shards hold a million entries at about 15 per shard and 60 to 80 bytes per
-entry, where a dict of tuples takes 250. Shards are never mutated, so freezing copies only the dict of shards, and any
+entry, where a dict of tuples takes 250. Shards are never mutated, so a snapshot copies only the dict of shards, and any
 thread may read.
 """
 

@@ -4,7 +4,7 @@ Each message is validated and passed to the component that decides on it. `Libra
 term, the role and the commit index. Some message types keep pysyncobj's names: "next_node_idx" answers an append,
 "apply_command" forwards a proposal to the leader, and "timeout_now" transfers leadership.
 
-IDs such as A9 refer to docs/develop/consensus.md.
+IDs such as A9 refer to entries in docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -107,7 +107,8 @@ class MessageHandlers:
             )
             return False
         if term > own_term or self._library.vote is None:
-            self._campaigns.adopt(term, vote=peer)  # counts as a vote, in case this node has lost an earlier one
+            # Record a vote for the leader, in case this node has already voted in this term and lost the record.
+            self._campaigns.adopt(term, vote=peer)
         self._campaigns.on_leader_message(peer)
         return self._log.disk_full is None
 

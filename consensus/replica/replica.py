@@ -1,8 +1,11 @@
-"""One member of the Raft group, without threads: it joins the Raft node, the ledger and this process's calls.
+"""One member of the Raft group. It connects the Raft algorithm, the ledger and this process's calls, without threads.
 
-The *ledger* is the state that Raft replicates, and a *call* is a command for it with a deadline and a callback. The
-owner queues calls with `add` and calls `step` in a loop. Each step, or *tick*, turns queued calls into log entries if a
-leader is known, advances Raft (`raft_node.py`), and ends the calls whose entries were applied.
+The *ledger* is the state that Raft replicates. A *call* is a command for the ledger, with a deadline and a callback,
+`end`, that receives the answer or the error. Each kind of command has a number, its *opcode*.
+
+The thread that owns the replica queues calls with `add`, and runs `step` in a loop. Each step, or *tick*, turns queued
+calls into log entries if a leader is known, advances Raft (`raft_node.py`), and answers the calls whose entries were
+applied. `raft.library` holds Raft's basic state, such as the term, the leader and the members.
 
 Ticks also do the periodic work:
 
@@ -10,9 +13,10 @@ Ticks also do the periodic work:
 - They ping the peers with this node's status, version and state hashes, which reveal a replica that has diverged.
 - They take snapshots and compact the log.
 
-During a rolling upgrade, a member with version 0.1 would refuse a newer command that the others apply, and so diverge.
-Such a command is proposed only if every member has reported in a ping that it knows the command, or if the ledger
-already requires a peer protocol that older nodes do not speak.
+During a rolling upgrade, a member that runs version 0.1 would refuse a newer command that the others apply, and its
+state would diverge. Each ping therefore reports the highest opcode that its sender knows, and a newer command is
+proposed only if every member knows it. This check ends once the ledger requires a peer protocol that the old versions
+do not speak, because such nodes can then no longer connect.
 
 All external dependencies are constructor arguments: the disk (inside `storage`), the connections to peers (`links`),
 clocks, randomness, and an executor that writes snapshots. The same code therefore runs under `RaftThread` in production
@@ -46,7 +50,9 @@ from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL
 from quorate.consensus.transport.links import Links
 
 PING_EVERY_S = 1.0
-REGULAR = REGULAR_URGENT[:1]  # the first byte of every ledger entry except a membership change
+# A ledger entry starts with a byte for its kind, `REGULAR` or `MEMBERSHIP`. A regular entry has a second byte, which
+# says whether it is urgent, that is, must be flushed immediately.
+REGULAR = REGULAR_URGENT[:1]
 
 
 class Replica:
@@ -75,7 +81,7 @@ class Replica:
         self.status = b""  # the application's status, sent to the peers in every ping
         self.newest_opcode = int(max(Opcode))  # the highest opcode that this version supports
         self.peer_opcodes: dict[str, int] = {}  # the highest opcode that each peer has reported
-        self.peer_status: dict[str, tuple[float, bytes]] = {}
+        self.peer_status: dict[str, tuple[float, bytes]] = {}  # the time and status of each peer's last ping
         self.round_trips_ms: dict[str, float] = {}
         self._clock, self._wall_clock, self._links = clock, wall, links
         self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
@@ -83,13 +89,13 @@ class Replica:
         self._protocol_min = 0
         self._is_opening_session = False
         self._renew_at = self._check_at = self._ping_at = float("-inf")
-        start = storage.snapshots.newest()
-        if start is not None:
-            self._load(start)
+        snapshot = storage.snapshots.newest()
+        if snapshot is not None:
+            self._load(snapshot)
         environment = Environment(node=node, links=links, config=config, clock=clock, rng=rng)
-        self.raft = RaftNode(environment, storage, self, start=start, sync=sync)
+        self.raft = RaftNode(environment, storage, self, start=snapshot, sync=sync)
         self.snapshots = SnapshotJob(
-            storage.snapshots, background, config, index=1 if start is None else start.head.index, now=clock()
+            storage.snapshots, background, config, index=1 if snapshot is None else snapshot.head.index, now=clock()
         )
 
     @property
@@ -110,6 +116,7 @@ class Replica:
         return call.opcode > KNOWN_TO_ALL and isinstance(self._unsupported_error(call.opcode), NoQuorum)
 
     def repeat(self, call_id: str, call: Call) -> None:
+        """Resend the entry of the earlier call `call_id`, whose outcome is unknown. `call` receives the answer."""
         self.calls.repeat(call_id, call, self._clock())
 
     def step(self, wait_s: float) -> None:
@@ -125,7 +132,7 @@ class Replica:
             self._check_leases_and_hashes(now)
         if now >= self._ping_at:
             self._ping_at = now + PING_EVERY_S
-            self._ping(now)
+            self._send_pings(now)
         if self.raft.replication.needs_new_snapshot():
             self.snapshots.want()
         finished = self.snapshots.step(self.raft, self.ledger, now)
@@ -139,10 +146,10 @@ class Replica:
         self.snapshots.abort()
         self.raft.close()
 
-    # -- for the Raft node (`StateMachine`)
+    # -- the `StateMachine` interface, which the Raft node calls
 
     def apply(self, command: bytes, index: int, term: int) -> None:
-        """Apply a committed entry to the ledger, and end this node's calls in it."""
+        """Apply a committed entry to the ledger, and answer this process's calls in it."""
         kind = command[:1]
         if kind in (REGULAR, MEMBERSHIP):
             entry = command[2:] if kind == REGULAR else command[1:]  # a regular entry also has an urgency byte
@@ -155,9 +162,10 @@ class Replica:
         self.hashes.applied(index, self.ledger.hash)
 
     def install(self, snapshot: Snapshot) -> None:
+        """Load a snapshot from the leader, and answer this process's calls whose entries it includes."""
         self._load(snapshot)
         for seq, answers in self.ledger.stored_answers(self.calls.proposer).items():
-            self.calls.answered(seq, answers, self._clock())  # the snapshot includes this entry
+            self.calls.answered(seq, answers, self._clock())
         # The snapshot may include membership changes.
         self.calls.end_membership_changes(self.ledger.members.nodes, self._clock())
 
@@ -166,11 +174,14 @@ class Replica:
         return bool(self.calls.waiting or self.calls.in_flight)
 
     def knows(self, proposer: int, seq: int) -> bool:
-        """Return whether the entry with this process ID and sequence number can have no further effect."""
+        """Return whether an entry has already been applied, or is too old to be applied.
+
+        An entry is identified by `proposer`, the random ID of the process that proposed it, and its sequence number.
+        """
         return self.ledger.knows(proposer, seq)
 
     def ping(self, peer: str, message: dict[str, Any]) -> None:
-        """Record a peer's ping and answer it, or measure the round trip from a pong."""
+        """Handle a received ping or pong: record and answer a ping, or measure the round trip from a pong."""
         now = self._clock()
         if message["type"] == "pong":
             self.round_trips_ms[peer] = (now - message["at"]) * 1000
@@ -213,7 +224,10 @@ class Replica:
         self._exclude_old_peers()
 
     def _exclude_old_peers(self) -> None:
-        """Disconnect peers below the ledger's minimum protocol, before they learn that its increase is committed."""
+        """Disconnect the peers whose protocol version is below the ledger's minimum, if that has increased.
+
+        This must happen before those peers learn that the entry with the increase is committed.
+        """
         if (protocol := self.ledger.protocol_min) > self._protocol_min:
             self._protocol_min = protocol
             self._links.require(protocol)
@@ -258,7 +272,8 @@ class Replica:
         def end(_: Any, error: ConsensusError | None) -> None:
             if error is None:
                 self.lease.renewed(session, sent_at)
-            elif not self.ledger.sessions.open(session):  # other errors, such as a timeout, do not end the session
+            elif not self.ledger.sessions.open(session):
+                # The ledger has closed the session. A failed renewal alone, such as a timeout, does not end it.
                 self.lease.lost(session)
                 if self.calls.session == session:
                     self.calls.session = None
@@ -279,7 +294,7 @@ class Replica:
         if divergence is not None:
             raise RuntimeError(divergence)
 
-    def _ping(self, now: float) -> None:
+    def _send_pings(self, now: float) -> None:
         hashes = [list(pair) for pair in self.hashes.recent()]
         ping = {
             "type": "ping",

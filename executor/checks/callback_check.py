@@ -97,7 +97,7 @@ class CallbackCheck:
         return self._function
 
     def __call__(self, context: Context, /, *args: Any, **kwargs: Any) -> CheckReturn | Awaitable[CheckReturn]:
-        """Call the function. Its exceptions propagate; `ask` converts them to an unknown answer.
+        """Call the function. Its exceptions propagate; `ask_check.py` converts them to an unknown answer.
 
         Args:
             context: The context of the task, which is passed on if the function has a `context` parameter.

@@ -1,10 +1,14 @@
 """The interface through which the executor controls a runner: a local worker process or a remote worker.
 
-Only the executor's main loop, the owner thread, uses it. Each runner's tasks are numbered in the order in which they
-are sent, and all later messages refer to a task by that number.
-
 A runner loads one *source*, a set of handlers that are deployed together, and has one *slot* for each task that it can
-run concurrently.
+run concurrently. Its tasks are numbered in the order in which they are sent, and all later messages refer to a task by
+that number.
+
+A runner receives tasks once it is ready. It exits when it has been *drained* (asked to finish its tasks and stop), when
+it is killed, or when it crashes. The executor then calls `settle` to learn what became of the tasks that have no
+outcome yet, and `close` to release the runner's resources.
+
+Only the thread of the executor's main loop uses runners.
 """
 
 from __future__ import annotations
@@ -23,7 +27,7 @@ class Runner(ABC):
 
     form: Form  # how it runs tasks: one at a time, in threads or in an event loop
     pid = 0  # set once a local process has been forked
-    channels: Sequence[Channel] = ()  # the sockets that the supervisor reads and writes
+    channels: Sequence[Channel] = ()  # the sockets that the main loop reads and writes
 
     def __init__(self, number: int, name: str, source: Source, slots: int) -> None:
         self.number = number
@@ -31,13 +35,15 @@ class Runner(ABC):
         self.source = source
         self.slots = slots
         self.is_ready = False  # tasks may be sent to it
-        self.draining_s: float | None = None  # when it started to drain
-        self.busy_s = float("-inf")  # when it was last seen to have tasks while draining
-        self.refusal: str | None = None  # why it failed to start
+        self.refusal: str | None = None  # the error message, if it failed to start
         self.rss_bytes = 0
         self.loaded: set[str] = set()  # names of the functions that were passed to `load`
         self.killed: KillReason | None = None  # the reason of the first `kill`
         self.code: int | None = None  # exit code
+
+        # These four are timestamps on the monotonic clock, not durations.
+        self.draining_s: float | None = None  # when it started to drain
+        self.busy_s = float("-inf")  # when it was last seen to have tasks while draining
         self.closed_s: float | None = None  # when one of its sockets was found closed
         self.gone_s: float | None = None  # when its exit was detected
 
@@ -67,15 +73,25 @@ class Runner(ABC):
 
     @abstractmethod
     def hold(self, lease: int, until_s: float) -> None:
-        """Set or renew the *lease*, a time-limited permission. Tasks that carry it may run until `until_s`."""
+        """Set or renew the current *lease*, a numbered and time-limited permission to run tasks.
+
+        A task whose `Task.lease` is this number may run until the monotonic time `until_s`. Tasks without a lease are
+        not affected.
+        """
 
     @abstractmethod
     def kill(self, why: KillReason) -> None:
-        """Kill the runner. `why` names the task that is responsible, if any; the others are not blamed."""
+        """Kill the runner, and record the reason for `settle`.
+
+        `why` names the task that is responsible, if any. The runner's other tasks are not blamed for its exit.
+        """
 
     @abstractmethod
     def end(self) -> None:
-        """Kill the runner without a `KillReason`, so that its running tasks count as having died."""
+        """Kill the runner as if it had crashed.
+
+        Unlike `kill`, this records no reason, so its running tasks count as having died.
+        """
 
     @abstractmethod
     def running(self) -> list[tuple[int, float]]:
@@ -83,7 +99,7 @@ class Runner(ABC):
 
     @abstractmethod
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
-        """Return a status for each task without a reported outcome.
+        """Return `(number, status)` for the `unanswered` tasks: those for which the runner reported no outcome.
 
         Call this after the runner's exit, once all its messages have been read.
         """
@@ -95,7 +111,7 @@ class Runner(ABC):
     # These methods do nothing by default, because they do not apply to remote workers.
 
     def load(self, functions: Sequence[tuple[str, str, str | None]]) -> None:  # noqa: B027
-        """Send the name, module and file of functions from `Executor.submit` that a later batch needs."""
+        """Tell the runner where to find functions that were passed to `Executor.submit`, as `(name, module, file)`."""
 
     def note_death(self, task: Task, *, is_timed_out: bool, why: str) -> None:  # noqa: B027
         """Report that another process died while running this task, so that this runner calls `@on_failure` hooks."""

@@ -1,13 +1,20 @@
-"""Watches running tasks for overruns, ignored timeouts and tasks that are stuck behind others.
+"""Watches running tasks, and reacts to those that take longer than expected.
 
-An *overrun* is a short task that runs for more than twice the cutoff between short and long. It is reclassified as
-long. If it occupies a slot that is reserved for short tasks, its pool gets a spare slot, and its runner is reniced if
-the task continues. Tasks that are queued behind a slow task in its runner are *recalled* (taken back to run elsewhere)
-much earlier, after `STUCK_S`.
+A *runner* is a worker process or a remote worker. It has one *slot* for each task that it can run concurrently, and a
+`Batch` holds the tasks that were sent to one slot together. A *pool* is a group of equivalent runners. The executor
+learns a *label* for each handler, which says whether its tasks are CPU-bound or I/O-bound, and short or long. The
+*cutoff* is the highest run time that counts as short.
 
-A *runner* is a worker process or a remote worker, and a *pool* is a group of equivalent runners. A `Batch` holds the
-tasks that were sent to one slot together. A *label* is the *lane* (CPU or I/O, short or long) that has been learned for
-a handler. This module only decides: it appends instructions to `out`, and the executor carries them out.
+There are four reactions:
+
+- A short task that runs for more than twice the cutoff has *overrun*, and is reclassified as long. If it occupies a
+  slot that is reserved for short tasks, its pool gets a spare slot.
+- A process that has been running a long CPU-bound task for `RENICE_AFTER_S` gets a lower CPU priority.
+- If every slot of a runner has been running its task for `STUCK_S`, the tasks that are queued in that runner are
+  *recalled*: taken back to run elsewhere.
+- If a task has a process to itself and is still running `HARD_AFTER_S` after its timeout, the process is killed.
+
+This module only decides: it appends instructions to the list `out`, and the executor carries them out.
 """
 
 from __future__ import annotations
@@ -22,10 +29,10 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.task import Form, Label, Status
 
-OVERRUN_CUTOFFS = 2.0  # a task has overrun after this multiple of the cutoff
-NICE_AFTER_S = 1.0  # renicing cannot be undone, so it is not worth it for a shorter task
+OVERRUN_FACTOR = 2.0  # a task has overrun after this multiple of the cutoff
+RENICE_AFTER_S = 1.0  # renicing cannot be undone, so it is not worth it for a shorter task
 STUCK_S = 0.04  # twenty times the target run time of a batch; tasks queued behind it are recalled
-HARD_AFTER_S = 5.0  # time from the soft timeout, which a handler can delay or catch, to the kill
+HARD_AFTER_S = 5.0  # grace period between a task's timeout, which its handler can delay or catch, and the kill
 
 
 class OverrunWatch:
@@ -39,23 +46,26 @@ class OverrunWatch:
     def inspect_running(
         self, pool: Pool, runner: RunnerLoad, running: Sequence[tuple[int, float]], now: float
     ) -> list[Label]:
-        """Inspect one runner's `(task number, start time)` pairs, and return the labels that changed."""
+        """Inspect the running tasks of one runner, and return the labels that changed.
+
+        `running` has a `(number, start time)` pair for each task. The number identifies the task in its runner.
+        """
         changes: list[Label] = []
         stuck: set[int] = set()
-        for number, since_s in running:
+        for number, started_s in running:
             batch = runner.find(number)
             if batch is None:
                 continue
-            running_s = now - since_s
+            running_s = now - started_s
             cutoff_s = self._labels.cutoff_s(batch.lane.resource)
-            if not batch.is_long and running_s > OVERRUN_CUTOFFS * cutoff_s:
+            if not batch.is_long and running_s > OVERRUN_FACTOR * cutoff_s:
                 changes += self._overran(pool, runner, batch, running_s, now)
-            if batch.is_long and not runner.is_long and running_s > NICE_AFTER_S and pool.form is Form.PROCESS:
-                runner.is_long = True
+            if batch.is_long and not runner.is_long and running_s > RENICE_AFTER_S and pool.form is Form.PROCESS:
+                runner.is_long = True  # marks the runner as reniced, so that this happens only once
                 self._out.append(Renice(runner=runner.number))
             if running_s > STUCK_S:
                 stuck.add(number)
-            if pool.form.is_single:
+            if pool.form.is_single:  # the task has the process to itself
                 self._enforce_hard_timeout(runner, batch, number, running_s)
         # A `DOOMED` runner is already being killed.
         if stuck and len(stuck) >= runner.slots and runner.state is not RunnerState.DOOMED:

@@ -40,7 +40,8 @@ class Ask(NamedTuple):
 class Loan(NamedTuple):
     """An owner's answer to an `Ask`, possibly without any task.
 
-    `remaining` tasks of the queue can still be asked for. Without `values`, the borrower reads them from Kafka.
+    `remaining` is the number of tasks in the queue that can still be asked for. `offsets`, `keys` and `values` describe
+    the Kafka records of the lent tasks. If `values` is empty, the borrower reads the records from Kafka.
 
     Tasks below the offset `suspect_below` may have been running when a previous owner died. `waited_ms` is how long ago
     the first task was stored.
@@ -94,9 +95,9 @@ def _message(fields: Any) -> Message | None:
         case ["Ask", int(number), queue, int(tasks), *_] if tasks > 0:
             return Ask(number, decode_queue(queue), tasks)
         case ["Loan", number, remaining, str(topic), partition, offsets, list(keys), list(values), below, waited, *_]:
-            is_typed = _are_counts(offsets) and _are_counts([number, remaining, partition, below, waited])
-            is_whole = is_typed and len(keys) == len(offsets) and len(values) in (0, len(keys))
-            if is_whole and offsets == sorted(set(offsets)) and {*map(type, keys + values)} <= {bytes}:
+            has_valid_numbers = _are_counts(offsets) and _are_counts([number, remaining, partition, below, waited])
+            is_complete = has_valid_numbers and len(keys) == len(offsets) and len(values) in (0, len(keys))
+            if is_complete and offsets == sorted(set(offsets)) and {*map(type, keys + values)} <= {bytes}:
                 return Loan(number, remaining, topic, partition, offsets, keys, values, below, waited)
         case ["Settle", int(number), finished, returned, *_] if _are_counts(finished) and _are_counts(returned):
             return Settle(number, finished, returned)
@@ -107,5 +108,5 @@ def _message(fields: Any) -> Message | None:
 
 def _are_counts(numbers: Any) -> bool:
     """Return whether `numbers` is a list of integers from 0 to `COUNT_MAX`."""
-    is_typed = isinstance(numbers, list) and {*map(type, numbers)} <= {int}
-    return is_typed and min(numbers, default=0) >= 0 and max(numbers, default=0) <= COUNT_MAX
+    are_integers = isinstance(numbers, list) and {*map(type, numbers)} <= {int}
+    return are_integers and min(numbers, default=0) >= 0 and max(numbers, default=0) <= COUNT_MAX

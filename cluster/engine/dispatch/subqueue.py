@@ -25,12 +25,15 @@ from quorate.cluster.values.log.records import RecordOrigin
 
 RECORD_OVERHEAD_BYTES = 130  # of the Python objects for one cached offset, key and value
 CHUNK_OVERHEAD_BYTES = 350
-PREFETCH_BYTES = 4 << 20
+PREFETCH_BYTES = 4 << 20  # a subqueue stops reading ahead when it has cached this much
 
 
 @dataclass(slots=True)
 class _Chunk:
-    """Cached records that were read together. The first `taken` of them have been dispatched."""
+    """Cached records that were read together. The first `taken` of them are no longer waiting.
+
+    `stored_ms` estimates when the first was stored. `size` is their estimated memory use in bytes.
+    """
 
     group: RecordGroup
     stored_ms: int
@@ -48,19 +51,26 @@ class _Chunk:
 class Subqueue:
     """One queue's part of a partition.
 
-    An unfinished task is either *waiting* in the queue, or *taken*: in progress here, passed to another node, or held
-    back. A taken task can be *given back*, and then waits again.
+    An unfinished task is in one of three states:
+
+    - Waiting, with its body cached in a chunk. `take` returns only such tasks.
+    - Waiting, without a cached body. Its offset is in `uncached`.
+    - *Taken*: in progress here, passed to another node, or held back. Its offset is only in `open`. A taken task can be
+      *given back*, and then waits again.
 
     Attributes:
         origin: The queue and the partition.
-        open: The offsets of all unfinished tasks.
+        open: The offsets of all unfinished tasks, whether waiting or taken.
         uncached: The offsets of the waiting tasks whose bodies are not cached.
         cached: The number of waiting tasks whose bodies are cached.
+        cached_bytes: The estimated memory use of the chunks.
         since_ms: When the oldest waiting task was stored, as far as that is known.
-        read_ahead: How many bodies to keep cached ahead of the dispatcher. It is 0 until the queue is first chosen.
-        suspects: How many of the next tasks the partition's previous owner may have been running when it died. They
-            need permission from the Raft group before they run.
-        swept_below: The sweep, a background pass over long-waiting tasks, has seen the open offsets below this one.
+        read_ahead: How many bodies to keep cached ahead of the dispatcher. It is 0 until the dispatcher first
+            chooses this queue.
+        suspects: If the partition's previous owner died, it may have been running the first tasks of the queue. This
+            counts how many of those are left. They need permission from the Raft group before they run.
+        swept_below: The offset below which the *sweep*, a background pass over long-waiting tasks (`sweep.py`), has
+            already examined the tasks.
         swept_s: When the subqueue was last swept.
         record_bytes: The mean size of a record.
         used_s: When tasks were last taken or bodies last read.
@@ -85,7 +95,11 @@ class Subqueue:
 
     @property
     def needs_bodies(self) -> bool:
-        """Whether to read more bodies now. Tasks that were given back are read even if later ones are cached."""
+        """Whether to read more bodies from Kafka now.
+
+        That is the case if the cache is low, or if an uncached task comes before the first cached one, as happens when
+        a task is given back.
+        """
         if not (self.uncached and self.read_ahead):
             return False
         is_low = self.cached < self.read_ahead and self.cached_bytes < PREFETCH_BYTES
@@ -119,7 +133,10 @@ class Subqueue:
         self._chunks = deque(sorted([*self._chunks, chunk], key=_Chunk.head))
 
     def take(self, count: int, bytes_max: int) -> RecordGroup:
-        """Remove up to `count` cached records and about `bytes_max` bytes from the head, but at least one record."""
+        """Take cached records from the head: at most `count`, and about `bytes_max` bytes.
+
+        The first record is taken even if it is larger than `bytes_max`. The offsets stay in `open`.
+        """
         offsets: list[int] = []
         keys: list[bytes] = []
         values: list[bytes] = []
@@ -127,16 +144,16 @@ class Subqueue:
             chunk = self._chunks[0]
             if offsets and chunk.head() < offsets[-1]:
                 break  # chunks overlap after tasks were given back, and a batch must be in ascending order
-            group, each_bytes = chunk.group, chunk.size // len(chunk.group.offsets)
-            fitting = max(0 if offsets else 1, bytes_max // each_bytes)
-            part = slice(chunk.taken, chunk.taken + min(count - len(offsets), fitting))
+            group, mean_bytes = chunk.group, chunk.size // len(chunk.group.offsets)
+            records_that_fit = max(0 if offsets else 1, bytes_max // mean_bytes)
+            part = slice(chunk.taken, chunk.taken + min(count - len(offsets), records_that_fit))
             offsets += group.offsets[part]
             keys += group.keys[part]
             values += group.values[part]
-            if part.stop < len(group.offsets):
+            if part.stop < len(group.offsets):  # a limit was reached inside this chunk, so the chunk stays cached
                 chunk.taken = part.stop
                 break
-            bytes_max -= (len(group.offsets) - chunk.taken) * each_bytes
+            bytes_max -= (len(group.offsets) - chunk.taken) * mean_bytes
             self.cached_bytes -= self._chunks.popleft().size
         self.cached -= len(offsets)
         if self._chunks:
@@ -144,15 +161,15 @@ class Subqueue:
         return RecordGroup(self.origin.queue, offsets, keys, values)
 
     def evict(self, size: int) -> None:
-        """Drop cached bodies from the tail until `size` bytes are free or none is left."""
+        """Drop cached bodies from the tail until `size` bytes have been freed or the cache is empty."""
         keep_bytes = self.cached_bytes - size
         while self._chunks and self.cached_bytes > keep_bytes:
             self._uncache(self._chunks.pop())
 
     def remove_waiting(self, offsets: BitMap64) -> BitMap64:
-        """Take those of `offsets` that are waiting, and return them.
+        """Mark the waiting tasks among `offsets` as taken, wherever they are in the queue, and return their offsets.
 
-        A chunk that contains one of them is dropped from the cache as a whole.
+        A chunk that contains one of them is dropped from the cache as a whole. Its other tasks keep waiting, uncached.
         """
         last, kept = offsets.max(), []
         while self._chunks and self._chunks[0].group.offsets[0] <= last:
@@ -167,7 +184,7 @@ class Subqueue:
         return found
 
     def next_to_read(self) -> tuple[int, int]:
-        """Return the range of offsets that holds the next bodies to cache."""
+        """Return the range of offsets that holds the next bodies to cache, as `(start, stop)`."""
         wanted = list(islice(self.uncached, 2 * self.read_ahead))
         return wanted[0], wanted[-1] + 1
 
@@ -179,6 +196,7 @@ class Subqueue:
         return _Chunk(group, stored_ms, size)
 
     def _uncache(self, chunk: _Chunk) -> None:
+        """Move the waiting tasks of a dropped chunk to `uncached`, and subtract it from the cache's counts."""
         offsets = chunk.waiting()
         self.uncached.update(offsets)
         self.cached -= len(offsets)

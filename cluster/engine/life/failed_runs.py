@@ -56,12 +56,13 @@ def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner,
     """Return the record of the next attempt, and the delay topic for it."""
     envelope = decode_envelope(with_tenant(record.value, record.origin.queue.tenant))
     return planner.retry(
-        # `PROMISED` records the guarantee under which this attempt ran, in case the handler is renamed later.
+        # The option `PROMISED` records the guarantee (such as exactly-once) under which this attempt ran. It must still
+        # hold if the task is later redirected to a renamed handler.
         replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
         record.origin.queue.priority,
         attempt=instruction.attempt,
         after_s=instruction.after_s,
-        rule=instruction.rule if instruction.is_counted else None,
+        rule=instruction.rule if instruction.is_counted else None,  # None: the failure does not use up an attempt
         error=instruction.error,
         now_ms=now_ms,
         deaths=instruction.deaths,

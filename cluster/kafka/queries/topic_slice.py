@@ -18,8 +18,8 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import Span, StoredRecord, parse_place
 
-FIRST_PIECE_RECORDS = 50  # the first chunk when a partition is read backward
-PIECE_BYTES_MAX = 4 * 1024 * 1024  # later chunks grow to about this size
+FIRST_CHUNK_RECORDS = 50  # the first chunk when a partition is read backward
+CHUNK_BYTES_MAX = 4 * 1024 * 1024  # later chunks grow to about this size
 
 
 class TopicSlice:
@@ -81,16 +81,20 @@ class TopicSlice:
             yield from self._read(partition, Span(first, end))
 
     def newest_first(self, partition: int, below: int | None = None) -> Iterator[StoredRecord]:
-        """Yield the records below offset `below`, or all, newest first. It reads forward in chunks, as Kafka must."""
+        """Yield the records below offset `below`, or all, newest first.
+
+        Kafka can only be read forward, so this steps back one chunk at a time and reverses each chunk.
+        """
         low, end = self.ends.get(partition, (0, 0))
-        stop, count = end if below is None else min(below, end), FIRST_PIECE_RECORDS
+        stop = end if below is None else min(below, end)
+        count = FIRST_CHUNK_RECORDS
         while stop > low:
-            piece = list(self._read(partition, Span(max(low, stop - count), stop)))
-            yield from reversed(piece)
+            chunk = list(self._read(partition, Span(max(low, stop - count), stop)))
+            yield from reversed(chunk)
             stop = max(low, stop - count)
             # The next chunk has four times as many records, unless their mean size would make it too large.
-            size_bytes = sum(len(record.value) for record in piece) // max(1, len(piece))
-            count = max(1, min(4 * count, PIECE_BYTES_MAX // max(1, size_bytes)))
+            mean_bytes = sum(len(record.value) for record in chunk) // max(1, len(chunk))
+            count = max(1, min(4 * count, CHUNK_BYTES_MAX // max(1, mean_bytes)))
 
     def _read(self, partition: int, span: Span) -> Iterator[StoredRecord]:
         for _, messages, _ in read_spans(self._consumer, {(self._topic, partition): span}, silence_s=self._timeout_s):

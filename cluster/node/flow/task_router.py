@@ -1,17 +1,22 @@
-"""Routes records and outcomes to `FastPath` or `TaskLife`, so that a key is in only one of them (flow thread only).
+"""Routes arriving records and the outcomes of runs to the state machine that is responsible for each task.
 
-First runs of at-least-once tasks need no claim, and are in `FastPath`. `TaskLife`, the full state machine, adopts such
-a task if it fails, if its partition is lost while it runs, or if another record with its key arrives and needs a claim.
+A task is identified by an integer *key*. A *claim* is an entry in the replicated ledger that gives one node the right
+to run a task. A node has two state machines, and this module ensures that a key is in only one of them:
 
-A key is the integer that identifies a task. A *claim* is an entry in the replicated ledger that gives one node the
-right to run a task. The flow thread is the one thread that owns a node's queues and its tasks in flight.
+- `FastPath` has the *unclaimed* tasks: first runs of at-least-once tasks, which need no claim.
+- `TaskLife`, the full state machine, has the *claimed* tasks, which are all others.
+
+`TaskLife` *adopts* a task from `FastPath` if its run fails, if its partition is lost while it runs, or if another
+record with its key arrives and needs a claim.
+
+Only the flow thread, which owns a node's queues and its tasks in flight, may use this module.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
 
-from quorate.cluster.engine.life import events as claims
+from quorate.cluster.engine.life import events as life_events
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.failed_runs import ENDINGS
 from quorate.cluster.engine.life.fast_path import Entry
@@ -28,7 +33,11 @@ from quorate.executor import Outcome, Status
 
 
 class TaskRouter:
-    """Routes tasks to their state machine. `counters` counts the unclaimed runs whose worker died or was lost."""
+    """Routes tasks to their state machine. `unclaimed` drives `FastPath`, and `claimed` drives `TaskLife`.
+
+    `handlers` has the names of this node's handlers, and `notes` records runs in the task history. `counters` counts
+    the unclaimed runs whose worker died or was lost.
+    """
 
     def __init__(
         self,
@@ -43,8 +52,12 @@ class TaskRouter:
         self._unclaimed, self._claimed = unclaimed, claimed
         self._cancels, self._handlers, self._terms, self._notes = cancels, handlers, terms, notes
 
-    def arrived(self, event: claims.RecordsArrived, now: float) -> None:
-        """Pass records to `TaskLife`. A key in `FastPath` is adopted if it is running, and else stays there."""
+    def arrived(self, event: life_events.RecordsArrived, now: float) -> None:
+        """Pass records that need a claim to `TaskLife`.
+
+        `FastPath` may already have a task with the same key. If that task is still running, `TaskLife` adopts it first.
+        If it has ended, the new record stays in `FastPath` as a duplicate.
+        """
         records = event.records
         if len(self._unclaimed.fast_path):
             records = []
@@ -57,20 +70,23 @@ class TaskRouter:
                     self.adopt([key], now)
                 records.append(record)
         if records:
-            self._claimed.handle(claims.RecordsArrived(records=records), now)
+            self._claimed.handle(life_events.RecordsArrived(records=records), now)
 
     def adopt(self, keys: Sequence[int], now: float, *, is_revoked: bool = False) -> None:
-        """Move running tasks, and any duplicate records of their keys, from `FastPath` to `TaskLife`."""
+        """Move running tasks, and any duplicate records of their keys, from `FastPath` to `TaskLife`.
+
+        `is_revoked` means that this node has lost the tasks' partition.
+        """
         originals: list[Record] = []
         duplicates: list[Record] = []
         for key in keys:
-            entry, *others = (self._record(key, entry) for entry in self._unclaimed.fast_path.remove_running(key))
-            originals.append(entry)
+            original, *others = (self._record(key, entry) for entry in self._unclaimed.fast_path.remove_running(key))
+            originals.append(original)
             duplicates += others
         if originals:
-            self._claimed.handle(claims.RunsAdopted(records=originals, is_revoked=is_revoked), now)
+            self._claimed.handle(life_events.RunsAdopted(records=originals, is_revoked=is_revoked), now)
         if duplicates:
-            self._claimed.handle(claims.RecordsArrived(records=duplicates), now)
+            self._claimed.handle(life_events.RecordsArrived(records=duplicates), now)
 
     def _record(self, key: int, entry: Entry) -> Record:
         """Convert an entry of `FastPath` to the record that `TaskLife` works with."""
@@ -80,14 +96,18 @@ class TaskRouter:
         return Record(task, envelope.after, origin, offset, self._terms.terms_if_any(envelope.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
-        """Process runs that returned None. Usually only `FastPath` needs to be notified."""
+        """Process successful runs that returned None. `run_s` has the run times of the long ones, by key.
+
+        This is a cheaper form of `ended`. It falls back on `ended` if one of the keys is claimed, or if any cancelled
+        task is still in flight on this node (`is_open`).
+        """
         if self._cancels.is_open or not self._claimed.life.keys().isdisjoint(keys):
             self.ended([Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys], now)
         else:
-            self._succeeded(Done(keys=keys), run_s)
+            self._report_successes(Done(keys=keys), run_s)
 
-    def _succeeded(self, event: Done, run_s: Mapping[int, float]) -> None:
-        """Add a sample of these runs to the history, and pass them all to `FastPath`."""
+    def _report_successes(self, event: Done, run_s: Mapping[int, float]) -> None:
+        """Add a sample of these successful unclaimed runs to the history, and pass them all to `FastPath`."""
         if sampled := self._notes.chosen(event.keys, run_s):
             self._notes.ended(*self._unclaimed.fast_path.values(sampled), RunState.DONE, run_s)
         self._unclaimed.handle(event)
@@ -95,49 +115,55 @@ class TaskRouter:
     def ended(self, outcomes: list[Outcome], now: float) -> None:
         """Pass each outcome to its state machine. Failed runs of `FastPath` are adopted by `TaskLife` first."""
         self._cancels.ended(outcomes)
-        without_results: list[int] = []
-        keys: list[int] = []
+        keys_without_result: list[int] = []
+        keys_with_result: list[int] = []
         results: list[bytes] = []
         run_s: dict[int, float] = {}
         claimed_outcomes: list[Outcome] = []
         failed: list[int] = []
         claimed_keys = self._claimed.life.keys()
         for outcome in outcomes:
-            # `seq` is the ID under which the task was given to the executor.
-            if outcome.seq in claimed_keys:  # a check's `key` may differ from its `seq`
+            # `seq` is always the key under which a state machine has the task. `key` can differ in the outcome of a
+            # check (a function that tells whether an earlier run took effect), which only claimed tasks have.
+            if outcome.seq in claimed_keys:
                 claimed_outcomes.append(outcome)
             elif outcome.status is not Status.DONE:
-                if self._is_failure(outcome):
+                needs_adoption = self._route_unsuccessful(outcome)
+                if needs_adoption:
                     failed.append(outcome.key)
                     claimed_outcomes.append(outcome)
             else:
                 if outcome.wall_s >= LONG_S:
                     run_s[outcome.key] = outcome.wall_s
                 if outcome.result is None:
-                    without_results.append(outcome.key)
+                    keys_without_result.append(outcome.key)
                 else:
-                    keys.append(outcome.key)
+                    keys_with_result.append(outcome.key)
                     results.append(outcome.result)
-        if without_results:
-            self._succeeded(Done(keys=without_results), run_s)
-        if keys:
-            self._succeeded(Done(keys=keys, results=results), run_s)
+        if keys_without_result:
+            self._report_successes(Done(keys=keys_without_result), run_s)
+        if keys_with_result:
+            self._report_successes(Done(keys=keys_with_result, results=results), run_s)
         if failed:
             self.adopt(failed, now)
         if claimed_outcomes:
             self._claimed.ended(claimed_outcomes, now)
 
-    def _is_failure(self, outcome: Outcome) -> bool:
-        """Return whether an unsuccessful unclaimed run is a failure. Other endings are passed to `FastPath` here."""
+    def _route_unsuccessful(self, outcome: Outcome) -> bool:
+        """Handle an unclaimed run that did not succeed, and return whether `TaskLife` must adopt the task.
+
+        That is the case if the run failed. Any other ending, such as a cancellation, is reported to `FastPath` here.
+        """
         ending = ENDINGS[outcome.status]
         if self._cancels.is_cancelled(outcome.key):
             ending = Ending.CANCELLED  # a cancelled task is not retried, however it ended
         if ending is Ending.DIED or ending is Ending.LOST:
             self.counters[ending.value] += 1
         origin = self._unclaimed.fast_path.origin(outcome.key)
-        if origin is None:
+        if origin is None:  # `FastPath` does not have the task
             return False
-        # If the node has the handler, only some of its workers lack it.
+        # `MISSING` means that the worker did not have the handler. If the node has it, only some of its workers lack
+        # it, and `TaskLife` decides what follows. Otherwise the task is returned to its queue.
         if ending in (Ending.FAILED, Ending.DIED) or (
             ending is Ending.MISSING and origin.queue.handler in self._handlers
         ):

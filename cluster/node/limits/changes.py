@@ -1,10 +1,14 @@
-"""Changes to the limits and the membership, which operators make through any node.
+"""Applies the changes that an operator can request through any node.
 
-Callers react differently to "not changed", "possibly changed" and "refused", so the errors distinguish them.
+These are changes to limits (including pauses and purges), handler renames, freeing an idempotency key, adding or
+removing a member, and closing the session of a dead node. Each is a command to the *ledger*, the state that Raft
+replicates.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. A *barrier* waits until the local
-replica has all earlier changes. The *switch* is the moment at which an upgraded cluster stops supporting nodes of
-versions 0.1 and 0.2. To *drain* a node is to pause it. A *session* is the period in which a node may claim tasks.
+A caller must know whether a failed change took effect. `Refused` means that the change was rejected. `Unavailable` says
+in its message either that nothing was changed, or that the change may have been applied.
+
+During a rolling upgrade, limit changes are written in an older format. That ends with the *switch*, the moment at which
+the cluster stops supporting nodes of versions 0.1 and 0.2.
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, still_unique
 from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuorum
 from quorate.consensus import Refused as RefusedByLedger
 
-APPLIED_WITHIN_S = 2.0  # a changed limit takes effect on this node before the call returns
+APPLIED_WITHIN_S = 2.0  # the longest wait for a committed change to take effect on this node
 SWITCH_WAIT_S = 2.0  # a new cluster switches to the current version just after its first election
 
 _log = logging.getLogger(__name__)
@@ -58,25 +62,33 @@ def ledger_errors(check_command: str) -> Iterator[None]:
 
 
 class OperatorChanges:
-    """Applies operators' changes. Thread-safe. All methods raise `Refused` or `Unavailable`, and are safe to repeat."""
+    """Applies operators' changes. Thread-safe.
+
+    The methods raise `Refused` or `Unavailable` if they fail, and are safe to repeat.
+
+    `keys` is this node's client of the ledger. The parameter `who` of the methods names the operator.
+    """
 
     def __init__(self, keys: KeyService, limits: LimitsInForce, version: VersionTable) -> None:
         self._keys, self._limits, self._version = keys, limits, version
 
     def await_majority(self, timeout_s: float) -> None:
-        """Wait until a quorum responds."""
+        """Wait until a quorum responds and the local replica has all earlier changes."""
         try:
             self._keys.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable("nothing was changed: a quorum of the voters did not respond in time") from error
 
     def limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> None:
-        """Make the change that a user asks for, and return when it applies on this node."""
+        """Set or clear a limit on `subject`, or pause, resume or purge it. Return when that applies on this node."""
         with ledger_errors("quorate limit list"):
             self._propose(parse_change(verb, subject, value, who or "unknown"), timeout_s)
 
     def rename(self, verb: Verb, old: str, new: str, *, who: str, timeout_s: float) -> None:
-        """Add or remove a rename, and return when that applies on this node. `verb` is RENAME or UNRENAME."""
+        """Add (RENAME) or remove (UNRENAME) the rule that handler `old` is now called `new`.
+
+        Return when the change applies on this node.
+        """
         change = Change(verb=verb, subject=Subject(Kind.HANDLER, old), new_name=new, who=who or "unknown")
         with ledger_errors("quorate limit list"):
             self._propose(change, timeout_s)
@@ -87,16 +99,23 @@ class OperatorChanges:
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
         fields = command(change) if self._version.is_switched else self._command_before_switch(change, timeout_s)
-        number, at_ms = self._keys.command(fields, timeout_s=timeout_s)
-        self._limits.await_applied(number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
-        while change.verb is Verb.PURGE and time.time() * 1000 < at_ms + 1 and time.monotonic() < deadline:
-            time.sleep(0.0005)  # the caller's next submit must not fall into the purged millisecond
+        change_number, changed_at_ms = self._keys.command(fields, timeout_s=timeout_s)
+        self._limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
+        # A purge covers the tasks submitted up to and including its millisecond. Wait until that has passed, so that
+        # the caller's next submit is not purged too.
+        while change.verb is Verb.PURGE and time.time() * 1000 < changed_at_ms + 1 and time.monotonic() < deadline:
+            time.sleep(0.0005)
 
     def _command_before_switch(self, change: Change, timeout_s: float) -> list[Any]:
-        """Return a command that a 0.2 node applies too, or wait briefly for the switch if there is no such command."""
+        """Validate a change, and return its ledger command in the old format, which 0.2 nodes also apply.
+
+        If the old format cannot express the change, wait briefly for the switch and use the new format.
+        """
         check(change, is_in_force=self._limits.table.state.in_force(change) is not None)
         if change.verb is Verb.SET and change.subject.kind in CLUSTER_WIDE:
-            self._keys.share([], timeout_s=timeout_s)  # refused while a member runs 0.1, which would ignore the limit
+            # A member that runs 0.1 would ignore a cluster-wide limit. This empty request changes nothing, but is
+            # refused while there is such a member.
+            self._keys.share([], timeout_s=timeout_s)
         try:
             return legacy_limits.command(change)
         except CommandRefused as error:
@@ -108,17 +127,17 @@ class OperatorChanges:
             return command(change)
 
     def _check_drain(self, node: str) -> None:
-        """Raise `Refused` if `node` may not be drained."""
+        """Raise `Refused` if `node` may not be drained, that is, paused."""
         keys = self._keys
-        linked = keys.linked() | {keys.statistics().node}
+        connected = keys.linked() | {keys.statistics().node}  # including this node
         drained = drained_nodes(self._limits.state())
-        if why := refuse_drain(node, known=keys.nodes(), linked=linked, drained=drained):
+        if why := refuse_drain(node, known=keys.nodes(), linked=connected, drained=drained):
             raise Refused(why)
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
-        """Release a unique value, and return the key of the task that had it, or 0."""
+        """Free a unique value (an idempotency key) for reuse. Return the key (ID) of the task that had it, or 0."""
         if len(value) > UNIQUE_CHARACTERS_MAX:
-            return 0  # no submit can have it
+            return 0  # a submit with such a long value is refused, so no task has it
         with ledger_errors("quorate unique free"):
             answer = self._keys.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
         if answer.key is None:
@@ -129,7 +148,7 @@ class OperatorChanges:
         return answer.key
 
     def change_members(self, change: Callable[..., tuple[str, ...]], node: str, timeout_s: float) -> list[str]:
-        """Apply a membership change, and return the resulting voters."""
+        """Call `change`, which is `KeyService.add_member` or `remove_member`, and return the resulting voters."""
         with ledger_errors("quorate member list"):
             try:
                 return list(change(node, timeout_s=timeout_s))
@@ -137,19 +156,20 @@ class OperatorChanges:
                 raise Refused(str(error)) from error
 
     def session_ended(self, node: str, session: int, timeout_s: float) -> None:
-        """Close a dead node's session.
+        """Handle a report that `node` has died, by closing its *session*: the lease under which it claims tasks.
 
-        Any API caller can request this, so the node must be disconnected and its address must refuse connections.
+        Any API caller can send this report, so it is verified first. The node must be disconnected from this one, and
+        its address must refuse TCP connections.
         """
         deadline = time.monotonic() + timeout_s
         try:
             self._keys.barrier(timeout_s=timeout_s)
-            found = next((one for one in self._keys.sessions() if one.number == session), None)
+            found = next((known for known in self._keys.sessions() if known.number == session), None)
             if found is None or not found.open:
                 return
             if found.node != node:
                 raise Refused(f"session {session} belongs to {found.node}, not to {node}")
-            if node not in self._keys.away():
+            if node not in self._keys.away():  # the voters that this node is not connected to
                 raise Refused(f"cannot close the session: {node} is still connected")
             if not is_refused(node):
                 raise Refused(

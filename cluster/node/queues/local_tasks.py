@@ -1,10 +1,10 @@
-"""Builds this node's reply to a query about waiting or running tasks, from its index and its executor.
+"""Builds this node's reply when a node asks it for its waiting or its running tasks.
 
-The bounds keep a reply below the size limit of a message between nodes.
+For *running* tasks, the reply describes a page of the tasks that the local executor is running.
 
-The *index* is the flow thread's in-memory record of the unfinished tasks in this node's partitions. Waiting tasks are
-reported only by offset, and the asking node reads them from Kafka. The executor knows the running tasks. Legacy topics
-are the task topics of versions 0.1 and 0.2.
+For *waiting* tasks, the reply has only the Kafka offsets of the unfinished tasks in this node's partitions, and the
+asking node reads those records from Kafka. Unfinished tasks include running ones, so the reply also has the keys (IDs)
+of the tasks that are running here, and the asking node leaves them out.
 """
 
 from __future__ import annotations
@@ -22,16 +22,22 @@ from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.views import UnfinishedView
 from quorate.executor import Executor
 
-RUNNING_MAX = 50_000
-RUNNING_KEYS_MAX = 5000  # further running tasks are also listed as waiting
-OFFSETS_MAX = 6000
-PARTITIONS_MAX = 200  # the others follow on later pages
-TASKS_BYTES_MAX = 100_000
-ARGUMENTS_BYTES_MAX = 32_000
+RUNNING_MAX = 50_000  # running tasks to consider, longest-running first
+
+# These limits keep a reply below the maximum size of a message between nodes.
+RUNNING_KEYS_MAX = 5000  # running tasks beyond this number cannot be left out, and so appear as waiting
+OFFSETS_MAX = 6000  # in all partitions together
+PARTITIONS_MAX = 200  # further partitions follow on later pages
+TASKS_BYTES_MAX = 100_000  # for a page of running tasks
+ARGUMENTS_BYTES_MAX = 32_000  # for the arguments of one running task
 
 
 def partition_name(prefix: str, partition: PartitionId) -> str:
-    """Return a short name for a partition: its number, preceded by the topic's own name for a legacy topic."""
+    """Return the short name that identifies a partition in a cursor. `prefix` is the cluster's topic prefix.
+
+    The name is the partition's number. For the task topics of versions 0.1 and 0.2 it is "TOPIC.NUMBER", where TOPIC
+    lacks the prefix.
+    """
     topic, number = partition
     return str(number) if topic == tasks_topic(prefix) else f"{topic.removeprefix(prefix)}.{number}"
 
@@ -43,24 +49,29 @@ def named_partition(prefix: str, name: str) -> PartitionId:
 
 
 class LocalTasks:
-    """Answers the queries of `peer_queries.py`. Thread-safe. `name` is this node's name."""
+    """Answers the queries of `peer_queries.py`. Thread-safe.
+
+    `name` is this node's name. `flow` is the thread that keeps track of the node's unfinished tasks.
+    """
 
     def __init__(self, name: str, prefix: str, flow: FlowThread, executor: Executor) -> None:
         self._name, self._prefix, self._flow, self._executor = name, prefix, flow, executor
 
     def reply(self, query: Query) -> Reply:
+        """Return this node's part of the answer. An empty `query.handler` matches every handler."""
         if query.state == WAITING:
-            running = [one.key for one in self._executor.longest(RUNNING_MAX) if query.handler in ("", one.handler)]
+            running = [task.key for task in self._executor.longest(RUNNING_MAX) if query.handler in ("", task.handler)]
             return Reply(
                 owned=self._flow.summary.partitions,
-                parts=self._open_parts(query),
+                parts=self._unfinished_offsets(query),
                 running_keys=running[:RUNNING_KEYS_MAX],
             )
+        # The collector keeps the first page after the cursor. Its `stop` is the first position that did not fit.
         collector = FirstTasks(query, TASKS_BYTES_MAX)
         collector.add(self._running(query))
         return Reply(tasks=collector.page().tasks, stop=collector.stop)
 
-    def _open_parts(self, query: Query) -> list[OpenPart]:
+    def _unfinished_offsets(self, query: Query) -> list[OpenPart]:
         """Return, per partition, the offsets of the matching unfinished tasks that follow the query's cursor."""
         cursor, found = parse_offsets(query.cursor), []
         for partition, offsets in sorted(self._flow.open_offsets(query.handler, query.tenant).items()):
@@ -69,20 +80,21 @@ class LocalTasks:
             if offsets:
                 found.append((name, offsets))
         included, is_truncated = found[:PARTITIONS_MAX], len(found) > PARTITIONS_MAX
-        count = min(query.limit, OFFSETS_MAX // max(1, len(included)))
+        per_partition = min(query.limit, OFFSETS_MAX // max(1, len(included)))
         return [
-            OpenPart(name, list(islice(each, count)), has_more=is_truncated or len(each) > count)
-            for name, each in included
+            OpenPart(name, list(islice(offsets, per_partition)), has_more=is_truncated or len(offsets) > per_partition)
+            for name, offsets in included
         ]
 
     def _running(self, query: Query) -> Iterator[UnfinishedView]:
         """Describe the matching tasks that are running here. Large arguments are left out."""
         now_ms = time.time_ns() // 1_000_000
-        for one in self._executor.longest(RUNNING_MAX):
-            origin = self._flow.origin(one.key)
+        for task in self._executor.longest(RUNNING_MAX):
+            origin = self._flow.origin(task.key)
             if origin is None or not query.matches(origin.queue.handler, origin.queue.tenant):
                 continue
-            if (envelope := self._flow.envelope(one.key)) is not None:
-                view = query.view(one.key, envelope, origin.queue.priority)
+            if (envelope := self._flow.envelope(task.key)) is not None:
+                view = query.view(task.key, envelope, origin.queue.priority)
                 arguments = view.arguments if len(envelope.arguments) <= ARGUMENTS_BYTES_MAX else None
-                yield replace(view, node=self._name, started_ms=now_ms - int(1000 * one.running_s), arguments=arguments)
+                started_ms = now_ms - int(1000 * task.running_s)
+                yield replace(view, node=self._name, started_ms=started_ms, arguments=arguments)

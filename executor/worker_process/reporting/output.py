@@ -22,17 +22,18 @@ OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
 
 
 class Capture:
-    """The tail of one task's output. Any thread can write to it. `task` is the `Task` as a list.
+    """The tail of one task's output. Any thread can write to it.
 
-    `lines` writes to the node's log. If it is `None`, the output is only stored.
+    `task` holds the fields of the running `Task`, in their order, and is used to label log lines. `lines` writes to the
+    node's log. If it is `None`, the output is only stored.
     """
 
-    __slots__ = ("_line", "_lines", "_lock", "task", "text")
+    __slots__ = ("_lines", "_lock", "_partial_line", "task", "text")
 
     def __init__(self, lines: TaskLines | None = None) -> None:
         self.text = ""
         self.task: Sequence[Any] = ()
-        self._lines, self._line = lines, ""  # `_line` is the incomplete last line
+        self._lines, self._partial_line = lines, ""
         self._lock = threading.Lock()
 
     def keep(self, text: str) -> None:
@@ -46,9 +47,9 @@ class Capture:
         if self._lines is None:
             return
         with self._lock:
-            *ended, self._line = (self._line + text).split("\n")
-            if len(self._line) > OUTPUT_BYTES_MAX:
-                ended, self._line = [*ended, self._line], ""
+            *ended, self._partial_line = (self._partial_line + text).split("\n")
+            if len(self._partial_line) > OUTPUT_BYTES_MAX:
+                ended, self._partial_line = [*ended, self._partial_line], ""
         for line in ended:
             self._lines.printed(line, self.name)
 
@@ -64,7 +65,7 @@ class Capture:
         """Return and clear the captured text, at most `OUTPUT_BYTES_MAX` bytes, or return `None` if there is none."""
         if not self.text:
             return None
-        if self._line:
+        if self._partial_line:
             self.print("\n")
         with self._lock:
             text, self.text = self.text, ""
@@ -75,14 +76,14 @@ class Capture:
 class Output:
     """Routes text to the current capture.
 
-    `everywhere` is the capture of a process that runs one task at a time. If `lines` is `None`, task output is not
-    written to the node's log.
+    `everywhere` is the capture for all threads, in a process that runs one task at a time. If `lines` is `None`, task
+    output is not written to the node's log.
     """
 
     def __init__(self, lines: TaskLines | None = None) -> None:
         self.everywhere: Capture | None = None
         self.lines = lines
-        self.is_removed = False
+        self.is_removed = False  # whether `remove` has restored the real streams
         self._current: ContextVar[Capture | None] = ContextVar("quorate_task_output", default=None)
         self._real: tuple[TextIO, TextIO] | None = None
 
