@@ -4,9 +4,9 @@ Usage: `python -m bench.history [--json] [--quick]`
 
 The history is a Kafka topic that lists finished runs. Each record is a *block* of runs from one node.
 
-Sizes are those of a block with one second of runs at each rate, plus 70 bytes of Kafka overhead. The node's search code
-runs against a real broker. It looks for a task key (its ID) and for an error text, neither of which occurs. The search
-for the error text has to open every block.
+The size per run is measured at several task rates, from a block with one second of runs plus 70 bytes of Kafka
+overhead. The node's search code runs against a real broker. It looks for a task key (its ID) and for an error text,
+neither of which occurs. The search for the error text has to open every block.
 """
 
 from __future__ import annotations
@@ -67,11 +67,11 @@ def recording_us_per_run() -> float:
     """Return the CPU time to record one run and encode it in its block."""
     # The record of a task. The arguments are msgpack for `[[], {}]`.
     value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=START_MS))
-    notes, keys = RunNotes(), range(1, 1 + BLOCK_RUNS)
+    run_buffer, keys = RunNotes(), range(1, 1 + BLOCK_RUNS)
     before = time.process_time()
     for _ in range(RECORDED_RUNS // BLOCK_RUNS):
-        notes.ended(keys, [value] * BLOCK_RUNS, RunState.DONE)
-        recorded, _skipped = notes.take()
+        run_buffer.ended(keys, [value] * BLOCK_RUNS, RunState.DONE)
+        recorded, _skipped = run_buffer.take()
         encode_block("node1", recorded)
     return (time.process_time() - before) * 1e6 / RECORDED_RUNS
 

@@ -2,8 +2,8 @@
 
 The backlog is written in one Kafka transaction, so the nodes see all of it appear together. Pausing the handler while
 submitting would not work, because nodes read and cache paused tasks, and that work would go unmeasured. The clock runs
-from the first executed task to the last, as one node reports them. Polling costs that node some time, and the last
-report can be one poll late.
+from the first executed task to the last, according to one node's count of the whole cluster's executed tasks. Polling
+costs that node some time, and the last report can be one poll late.
 """
 
 from __future__ import annotations
@@ -58,11 +58,11 @@ def drain(kafka: str, directory: Path, backlog: Backlog) -> DrainResult:
     """Run the backlog on a new cluster and measure it. `directory` must be new."""
     with (
         running_cluster(directory, backlog.modules, kafka, nodes=backlog.nodes, workers=backlog.workers) as running,
-        Client(str(running.nodes[0]["api"])) as first,
+        Client(str(running.nodes[0]["api"])) as client,
     ):
-        first.nodes()  # connect before the tasks appear
+        client.nodes()  # connect before the tasks appear
         fill_lane(running, kafka, backlog.tasks, handler=backlog.handler)
-        return _measure_progress(first, backlog.tasks, with_children([int(node["pid"]) for node in running.nodes]))
+        return _measure_progress(client, backlog.tasks, with_children([int(node["pid"]) for node in running.nodes]))
 
 
 def fill_lane(running: RunningCluster, kafka: str, tasks: int, *, handler: str = HANDLER) -> None:

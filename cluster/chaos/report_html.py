@@ -88,9 +88,9 @@ def _fault_table(result: RunResult) -> str:
     history = result.history
     rows = [
         f'<tr><td class="number">{fault.began_s - history.started_s:.1f} s<td>{escape(fault.kind)}<td>{escape(", ".join(fault.names))}'
-        f'<td class="number">{fault.ended_s - fault.began_s:.1f} s<td class="number">{wait_s:.1f} s'
+        f'<td class="number">{fault.ended_s - fault.began_s:.1f} s<td class="number">{recovery_s:.1f} s'
         f"<td>{escape(fault.maintenance)}<td>{escape(fault.trouble)}"
-        for fault, wait_s in zip(history.faults, recovery_times(history), strict=True)
+        for fault, recovery_s in zip(history.faults, recovery_times(history), strict=True)
     ]
     head = "<tr><th>Start<th>Fault<th>Target<th>Duration<th>Recovery time<th>Maintenance<th>Error"
     return f"<table>{head}{''.join(rows)}</table>"
@@ -109,7 +109,7 @@ class _Chart:
         self._length_s = max([1.0, *(end - self._start_s for end in ends)])
         self._width = min(WIDTH_MAX, max(WIDTH_MIN, PIXELS_PER_S * self._length_s))
         self._rows = [*(f"node{index + 1}" for index in range(result.run_config.nodes)), BROKER]
-        self._top = ROW * len(self._rows) + 10
+        self._top = ROW * len(self._rows) + 10  # the top edge of the latency plot
         self._bottom = self._top + PLOT
 
     def svg(self) -> str:
@@ -157,18 +157,18 @@ class _Chart:
 
     def _dots(self) -> Iterable[str]:
         """Draw a dot per task, keeping the slowest if there are too many, and a ring around each violation."""
-        runs = prompt_first_effect_times(self._history)  # the time of each task's first effect, by key
+        effect_at = prompt_first_effect_times(self._history)  # the time of each task's first effect, by key
         # Duplicate submits share a key. In reverse order, the earliest of them sets the due time.
         due = {
             submit.key: max(submit.accepted_s, submit.requested_s + submit.delay_s)
             for submit in reversed(self._history.accepted)
         }
-        all_waits = ((runs[key] - due_s, due_s) for key, due_s in due.items() if key in runs)
+        all_waits = ((effect_at[key] - due_s, due_s) for key, due_s in due.items() if key in effect_at)
         waits = sorted(all_waits, reverse=True)[:DOTS_MAX]
         yield f'<path class="dots" d="{"".join(f"M{self._x(due_s):.1f} {self._y(wait_s):.1f}h0" for wait_s, due_s in waits)}"/>'
         for key, message in self._violations_by_key().items():
             if key in due:
-                y = self._y(runs[key] - due[key] if key in runs else LONGEST_S)
+                y = self._y(effect_at[key] - due[key] if key in effect_at else LONGEST_S)
                 yield f'<circle class="mark" cx="{self._x(due[key]):.1f}" cy="{y:.1f}" r="5"><title>{escape(message)}</title></circle>'
 
     def _violations_by_key(self) -> dict[int, str]:

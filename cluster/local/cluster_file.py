@@ -17,6 +17,7 @@ from quorate.cluster.values.settings import RESULT_TTL_S
 from quorate.executor import Guarantee
 
 START_TIME_SLACK_S = 1.0  # resolution of the kernel's start time
+LOG_TAIL_BYTES = 4096
 
 NodeState = dict[str, Any]
 # Defaults for fields that older files lack.
@@ -80,8 +81,8 @@ def is_running(node: NodeState) -> bool:
         return False
     try:
         process = psutil.Process(node["pid"])
-        same = abs(process.create_time() - node["create_time"]) < START_TIME_SLACK_S
-        return bool(same and process.status() != psutil.STATUS_ZOMBIE)
+        is_same_process = abs(process.create_time() - node["create_time"]) < START_TIME_SLACK_S
+        return bool(is_same_process and process.status() != psutil.STATUS_ZOMBIE)
     except psutil.NoSuchProcess:
         return False
 
@@ -96,7 +97,7 @@ def last_log_line(node: NodeState) -> str:
     path = Path(node["data_dir"]) / "node.log"
     try:
         with path.open("rb") as log:
-            log.seek(max(0, os.path.getsize(path) - 4096))
+            log.seek(max(0, os.path.getsize(path) - LOG_TAIL_BYTES))
             lines = log.read().decode(errors="replace").strip().splitlines()
     except OSError:
         lines = []

@@ -18,7 +18,7 @@ import psutil
 SAMPLE_EVERY_S = 0.5
 PIN_ABOVE = 0.6  # pin when the process uses more than this fraction of a core
 UNPIN_BELOW = 0.3
-MOVE_MARGIN = 0.3  # move if other processes use this much less of another core
+MOVE_MARGIN = 0.3  # move only to a core whose load from other processes is lower by at least this much
 BUSY_THREAD_SHARE = 0.01  # threads below this fraction of a core stay unpinned, as do the programs that they start
 
 
@@ -37,7 +37,10 @@ def choose_core(pinned_core: int | None, process_load: float, core_loads: Mappin
 
 
 class CoreAffinity:
-    """Pins this process's threads. The main thread stays unpinned, to show the allowed cores. Not thread-safe."""
+    """Pins this process's threads. Not thread-safe.
+
+    The main thread is never pinned, so its affinity always tells which cores the process may use.
+    """
 
     def __init__(self) -> None:
         self._pinned_core: int | None = None

@@ -77,7 +77,7 @@ class StoredTask:
     key: int
     value: bytes
     priority: str
-    when_due: str
+    when_due: str  # the submit option of a delayed task: "run", "requeue", or "" for the default
     due_ms: int
     # Tasks that share an order key run one at a time, oldest first. This is the digest of that key, or 0 for none.
     order_digest: int = 0
@@ -102,6 +102,7 @@ class MemoryTasks:
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
+        # `unwanted` and `rules` are callables. Here they return no cancelled keys and no operator rules.
         self._sorter = RecordSorter(
             HandlerTerms(handlers), claimed=frozenset(), unwanted=frozenset, rules=OperatorRules
         )
@@ -125,7 +126,11 @@ class MemoryTasks:
     def _refusal(
         self, handler: str, call: CallShape | None, priority: str, unsure: Sequence[str] = ()
     ) -> Submitted | None:
-        """Return a refusal if the handler or priority is unknown, or the arguments do not fit the handler."""
+        """Return a refusal if the handler or priority is unknown, or the arguments do not fit the handler.
+
+        `unsure` names the keyword arguments that look like misspelled task options. They are refused unless the handler
+        has parameters with those names.
+        """
         refused = refuse_names(handler, priority, self._handlers.keys())
         if refused is not None:
             return refused
@@ -142,7 +147,8 @@ class MemoryTasks:
             options = guarantee_options(self._handlers[task.handler], Guarantee.AT_LEAST_ONCE, task.guarantee)
         except Refused as error:
             return Submitted(key=task.key, error=str(error), code="invalid")
-        refused = refuse_options(task, now_ms) or refuse_key(task.key, self._ledger.high_water())
+        first_unissued_key = self._ledger.high_water()
+        refused = refuse_options(task, now_ms) or refuse_key(task.key, first_unissued_key)
         if refused is not None:
             return refused
         key = task.key or self._ledger.reserve(1).start
@@ -200,7 +206,7 @@ class MemoryTasks:
         return found
 
     def next_ms(self) -> int | None:
-        """Return when the next queued task is due, or None."""
+        """Return the earliest due time in the queue, in milliseconds, or None if the queue is empty."""
         while self._due and self._due[0][1] not in self.unfinished:
             heapq.heappop(self._due)
         return self._due[0][0] if self._due else None
@@ -237,9 +243,11 @@ class MemoryTasks:
         def batch_traits(other: int) -> tuple[str, str, int]:
             """Return what the tasks of one batch must share: the handler, the kind and the largest batch size."""
             envelope = decode_envelope(self.unfinished[other].value)
-            # Attempts that may have killed their process or failed a whole batch put the task in smaller batches.
-            # `after` counts all earlier attempts, and `answered_of` those that certainly did neither.
-            lost_attempts = envelope.after - answered_of(envelope.options)
+            # An attempt is *lost* if it may have killed its process or failed a whole batch. After such attempts, the
+            # task runs in smaller batches.
+            earlier_attempts = envelope.after
+            ordinary_failures = answered_of(envelope.options)
+            lost_attempts = earlier_attempts - ordinary_failures
             return envelope.handler, envelope.kind, size_after(batch, lost_attempts)
 
         wanted, keys = batch_traits(key), {key: None}  # the dict is an ordered set
@@ -284,12 +292,12 @@ class MemoryTasks:
         return self._next_step(delivery)
 
     def _read(self, task: StoredTask) -> Record:
-        """Read the record as a node does. Every task is claimed, because claims are cheap without Raft."""
+        """Read the record as a node does. Every task must get a claim before it runs, which is cheap without Raft."""
         origin = RecordOrigin(
             QueueId(self.handler_of(task.key), priority=task.priority), topic=NODE, partition=0, assignment=0
         )
         records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0], must_claim=True)
-        [event] = self._sorter.events(records, {})
+        [event] = self._sorter.events(records, claims={})
         if not isinstance(event, RecordsArrived):
             name = self.handler_of(task.key)
             raise HandlerError(
@@ -349,6 +357,7 @@ class MemoryTasks:
             heapq.heappush(self._due, (first.due_ms, first.key))
 
     def _is_claimed(self, key: int) -> bool:
+        """Return whether the task has a claim that is still held or is in doubt."""
         claim = self._ledger.claim_of(key)
         return claim is not None and claim.standing()
 
@@ -363,7 +372,8 @@ class MemoryTasks:
                 state=state,
                 attempt=envelope.after + 1,
                 submitted_ms=envelope.submitted_ms,
-                ended_ms=min(now_ms, again_ms or now_ms),  # the clock has advanced since the retry was planned
+                # A retry without a delay may be due before `now_ms`, and the run must not appear to end after that.
+                ended_ms=min(now_ms, again_ms or now_ms),
                 run_ms=round(1000 * task.run_s),
                 error=error.partition("\n")[0],
                 again_ms=again_ms,
@@ -383,11 +393,12 @@ class MemoryTasks:
             return TaskStatus(key=key, state=state, result=result)
         task = self.unfinished.get(key)
         if task is None:
-            is_unknown = key >= self._ledger.high_water()
-            return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
+            was_issued = key < self._ledger.high_water()
+            return TaskStatus(key=key, state=TaskState.WAITING if was_issued else TaskState.UNKNOWN)
         waiting, claim = TaskStatus(key=key, state=TaskState.WAITING), self._ledger.claim_of(key)
         if task.due_ms > self._now_ms():
-            state = TaskState.DELAYED if claim is None else TaskState.WAITING  # a retry has an earlier claim
+            # A task with a claim has already run, so it waits for a retry. `claimed_status` sets its state below.
+            state = TaskState.DELAYED if claim is None else TaskState.WAITING
             envelope = decode_envelope(task.value)
             waiting = TaskStatus(
                 key=key,
@@ -425,10 +436,11 @@ class MemoryTasks:
             self._cancelling.add(key)
         if key in self._deliveries:
             self._deliveries[key].handle(CancelsChanged(keys=self._cancelling))
-        if may_be_marked(before, {}, _this_node):
+        started: dict[int, int] = {}  # the tasks that nodes report as started; here the claims already show them all
+        if may_be_marked(before, started, _this_node):  # the task is not running, so record it as cancelled now
             self._ledger.perform(operations.cancel([key]))
             self._remove_if_finished(key)
-        return decide_answer(self._ledger_facts(key), {}, _this_node, silent_nodes=(), attempt=before.attempt)
+        return decide_answer(self._ledger_facts(key), started, _this_node, silent_nodes=(), attempt=before.attempt)
 
     def _ledger_facts(self, key: int) -> LedgerFacts:
         ledger = self._ledger

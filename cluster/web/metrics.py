@@ -82,7 +82,7 @@ class _NodeCollector(Collector):
         yield from _node_metrics(self._node.view())
         yield from _lane_metrics(self._node.lanes(with_reasons=False), now_ms)
         yield from _queue_metrics(self._node.queues(), now_ms)
-        yield from _run_metrics(self._node.runs(after_ms=now_ms))
+        yield from _run_metrics(self._node.runs(after_ms=now_ms))  # only the totals, without any past periods
 
 
 def _gauge(name: str, text: str, value: float, unit: str = "") -> Metric:

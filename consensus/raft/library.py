@@ -4,7 +4,8 @@ pysyncobj is a Raft library. Names such as `_SyncObj__raftLeader` are its privat
 *tick* is one iteration of its event loop.
 
 The library handles node states, terms, campaigns, and the counting of votes and matched entries. `_LibraryNode`
-overrides its defective methods and delegates them to `Decisions`. docs/develop/consensus.md lists each fix by its ID.
+overrides its defective methods and delegates them to `Decisions`. Codes such as A10 and F1 identify the defects in
+docs/develop/consensus.md.
 """
 
 from __future__ import annotations
@@ -236,11 +237,12 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
                 leaderFallbackTimeout=config.leader_fallback_s,
                 dynamicMembershipChange=False,
                 fullDumpFile=None,
-                journalFile="by createJournal",
+                journalFile="by createJournal",  # a placeholder: the patched `createJournal` ignores the path
             ),
             nodeClass=Node,
             transport=_LinkTransport(environment.links, decisions),
         )
+        # Unregister the library's remote administration commands.
         for utility in ("status", "add", "remove", "set_version", "transfer"):
             self._SyncObj__transport.setOnUtilityMessageCallback(utility, None)
 

@@ -11,8 +11,9 @@ The list covers the datetimes in the order of their appearance, with "" for a fi
 `split_zones` first.
 
 If the payload holds a call's arguments, the list may end with `{"typed": [position or name, ...]}`: the arguments in
-which the caller passed a dataclass or a pydantic model. This entry is in the prefix too, so that other readers see
-ordinary maps. The whole list is called `zones`, because that is its name in stored records and in the gRPC messages.
+which the caller passed a dataclass or a pydantic model. Such arguments are stored as maps, from which the worker
+rebuilds the objects. This entry is in the prefix too, so that other readers see only ordinary maps. The whole list is
+called `zones`, because that is its name in stored records and in the gRPC messages.
 """
 
 from __future__ import annotations

@@ -2,7 +2,10 @@
 
 A *lane* is one of four classes of tasks: CPU or I/O, short or long. Its *room* is the number of additional tasks that
 it wants. A *runner* is a worker process or a remote worker, and a *pool* is a group of runners that have loaded the
-same *source* (set of handlers). `Form.PROCESS` pools serve the CPU lanes, and all other pools are I/O pools.
+same *source* (set of handlers). A *slot* is the capacity to run one task.
+
+The runners of a *process pool* (`Form.PROCESS`) run one task at a time. All other pools, such as those with threads or
+an event loop, are called *I/O pools* here.
 """
 
 from __future__ import annotations
@@ -23,26 +26,33 @@ _ZEROS = dict.fromkeys(Lane, 0)
 def slots(pools: Pools) -> dict[Lane, int]:
     """Return how many tasks of each lane may run concurrently.
 
-    I/O pools serve the I/O lanes, and all lanes of sources that have no other runners. While no I/O pool is in use, the
-    I/O lanes report the slots of the CPU lanes. Long tasks in processes share one limit across all sources.
+    Normally, process pools serve the CPU lanes and I/O pools serve the I/O lanes. There are two exceptions:
+
+    - A source that is remote, or is configured to use only an I/O pool, runs its CPU tasks in that pool too.
+    - While no I/O pool is in use, the I/O lanes report the slots of the CPU lanes.
     """
-    short = long = io_short = io_long = 0
-    long_elsewhere = 0  # slots for long CPU tasks in I/O pools
+    cpu_short = io_short = io_long = 0
+    cpu_long_in_processes = cpu_long_in_io_pools = 0
     for pool in pools.values():
         if not pool.is_used:
             continue
         if pool.form is Form.PROCESS:
-            short += pool.slots
-            long = max(long, pool.long_slots)
+            cpu_short += pool.slots
+            # All process pools share one limit on long tasks, so their long slots do not add up.
+            cpu_long_in_processes = max(cpu_long_in_processes, pool.long_slots)
         else:
             io_short += pool.slots
             io_long += pool.long_slots
-            # Such a source has only this type of runner, so its CPU tasks run here too.
-            if pool.source.form is not None or pool.source.is_remote:
-                short += pool.slots
-                long_elsewhere += pool.long_slots
-    long += long_elsewhere
-    return {Lane.CPU_SHORT: short, Lane.CPU_LONG: long, Lane.IO_SHORT: io_short or short, Lane.IO_LONG: io_long or long}
+            if pool.source.form is not None or pool.source.is_remote:  # the source's CPU tasks run here too
+                cpu_short += pool.slots
+                cpu_long_in_io_pools += pool.long_slots
+    cpu_long = cpu_long_in_processes + cpu_long_in_io_pools
+    return {
+        Lane.CPU_SHORT: cpu_short,
+        Lane.CPU_LONG: cpu_long,
+        Lane.IO_SHORT: io_short or cpu_short,
+        Lane.IO_LONG: io_long or cpu_long,
+    }
 
 
 def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
@@ -71,7 +81,10 @@ def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
 def lane_statistics(
     pools: Pools, backlog: Backlog, labels: Labels, lane_rooms: Mapping[Lane, int]
 ) -> dict[Lane, LaneStatistics]:
-    """Return the current statistics of each lane. `running` counts a batch of brief tasks in a process once."""
+    """Return the current statistics of each lane. `labels` provides the expected run time of each handler's tasks.
+
+    Tasks that were sent to a runner of a process pool together share one slot, so they count as one in `running`.
+    """
     lane_slots = slots(pools)
     backlog_s, waits_since_s = dict.fromkeys(Lane, 0.0), dict.fromkeys(Lane, 0.0)
     for queue in backlog.queues():

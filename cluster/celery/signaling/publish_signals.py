@@ -66,11 +66,13 @@ def before_publish(task: NewTask, key: int, conf: Settings) -> NewTask:
 
     Raises `Refused` if a changed value cannot be serialized.
     """
-    call, metadata, standard, arguments = _message(task, key, conf)
-    properties = {"correlation_id": standard["id"], "priority": metadata.priority}
-    signals.before_task_publish.send(task.handler, **arguments, properties=properties, declare=[], retry_policy=None)
-    # Receivers change the headers and the body in place, so `arguments` and `call` now include their changes.
-    custom = {name: value for name, value in arguments["headers"].items() if name not in standard}
+    call, metadata, standard_headers, signal_kwargs = _message(task, key, conf)
+    properties = {"correlation_id": standard_headers["id"], "priority": metadata.priority}
+    signals.before_task_publish.send(
+        task.handler, **signal_kwargs, properties=properties, declare=[], retry_policy=None
+    )
+    # Receivers change the headers and the body in place, so `signal_kwargs` and `call` now include their changes.
+    custom = {name: value for name, value in signal_kwargs["headers"].items() if name not in standard_headers}
     return replace(
         task,
         key=key,

@@ -2,10 +2,19 @@
 
 It consists of the instructions that `TaskQueues` returns, and the protocols through which it reads the node's state.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *queue* is the tasks with the same handler, kind (a named subset of the handler's tasks), priority and
-tenant. A record is *completed* when its offset may be committed, and *given back* when it is to be dispatched again.
+Tasks are Kafka records. They are grouped into *queues* by handler, kind (a named subset of the handler's tasks),
+priority and tenant. A node gets them in three ways:
+
+- from an *assignment*, which is one period of owning a partition of the task topic;
+- from a *loan*, which is a batch of tasks that another node hands to this one because it has free workers;
+- from a *tier*, which is a topic that holds delayed tasks until they are due.
+
+When the node is done with a record, it either *completes* it, so that its offset may be committed, or *gives it back*
+to be dispatched again.
+
+The *ledger*, the state that Raft replicates, tracks each task by its integer ID, or *key*. A node *claims* a key there
+to get the sole right to run the task. The claim belongs to the node's *session*, its leased membership of the cluster.
+When the task has finished, with any outcome, the node *marks* the key as *executed*.
 """
 
 from __future__ import annotations
@@ -21,11 +30,11 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim, SessionView
 
-AssignmentId = tuple[Source, int]  # identifies one period of owning a partition, or one loan of tasks from another node
+AssignmentId = tuple[Source, int]  # identifies an assignment or a loan
 
 
 class Deliver(NamedTuple):
-    """Start these tasks. None of them was executed, and `claims` has the ledger's entries for their keys."""
+    """Start these tasks. None is marked as executed. `claims` has the existing claims on them, by key."""
 
     records: RawRecords
     claims: Mapping[int, Claim]
@@ -41,7 +50,9 @@ class Discard(NamedTuple):
 class Copy(NamedTuple):
     """Write `values` to the task topic with `acks=all`, and then call `TaskQueues.copied`.
 
-    They replace the records at `offsets`. `partition` is None if each goes to the partition of its key.
+    The new records replace those at `offsets`. This moves long-waiting tasks to the end of the log, so that Kafka can
+    delete old records, or rewrites the tasks of a renamed handler. If `partition` is None, each record goes to the
+    partition of its key.
     """
 
     origin: RecordOrigin
@@ -52,7 +63,10 @@ class Copy(NamedTuple):
 
 
 class Revoke(NamedTuple):
-    """Start no more of the tasks that came from this assignment or loan, and claim those that are running."""
+    """Start no more tasks from this assignment or loan, because it is ending.
+
+    Running tasks that have no claim yet must be claimed, so that the next owner does not start them too.
+    """
 
     assignment_id: AssignmentId
 
@@ -71,10 +85,13 @@ class Propose(NamedTuple):
 
 
 class TierResult(NamedTuple):
-    """Report on delayed tasks that became due, to the reader of the delay topic (*tier*) that offered them.
+    """Tell the consumer of a delay topic what happened to due tasks that it passed to `TaskQueues.offer_due`.
 
-    They are either finished, or are to be written to the task topic. `was_dispatched` is false if the node had no free
-    slot for them or could not run them.
+    Attributes:
+        origin: Where the records came from.
+        offsets: Their offsets in the delay topic.
+        is_finished: Whether the tasks have finished. If not, the consumer must move them to the task topic.
+        was_dispatched: False if the node did not take the tasks, because it had no free slot or could not run them.
     """
 
     origin: RecordOrigin
@@ -153,7 +170,10 @@ class NodeState(Protocol):
         """Return whether this node has the queue's handler, in a version that should take its tasks."""
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
-        """Return the rename that applies to a handler which no node has, and the new handler's lane (cost class)."""
+        """Return the `Rename` of the queue's handler and the new handler's lane (cost class), or None.
+
+        A rename applies only once no node has a handler with the old name.
+        """
 
     def cancellations(self) -> int:
         """Return a number that changes whenever tasks are cancelled."""

@@ -1,11 +1,17 @@
-"""The limits command and snapshot rows of versions 0.1 and 0.2, which encode a typed subject in a string.
+"""Converts operators' changes to and from the format of versions 0.1 and 0.2, for Raft commands and snapshots.
 
-A command is an operator's `Change`: a verb, such as "set" or "pause", applied to a *subject*, such as `handler:NAME`.
-Commands are entries of the Raft log, and nodes compare a hash of their results.
+A `Change` is a verb, such as "set" or "pause", applied to a `Subject`, which has a kind and a name. The old format has
+one string for the subject, such as `handler:NAME`. The only kinds with a name are handlers, lanes (classes of tasks)
+and sources (sets of handlers that are loaded together). Other changes are disguised as changes to those:
 
-Those versions know only handlers, lanes and sources. They store a cluster-wide limit as the limit of a handler with a
-suffix in its name, and a rename or a drain as the pause of a source. Old log entries must replay to the same hash, so
-the bounds here and the text of each refusal in `read_command` must never change.
+    Change                          Old verb and subject
+    set a cluster-wide limit        set    handler:NAME (all nodes)        (see `_SUFFIXES`)
+    drain a node                    pause  source:NAME (drained node)
+    rename a handler                pause  source:OLD => NEW
+    forget a purge                  clear  purge:handler:NAME
+
+Nodes compare a hash of the results of all commands in the Raft log. Old entries must replay to the same hash, so the
+bounds here and the text of each refusal in `read_command` must never change.
 """
 
 from __future__ import annotations
@@ -22,8 +28,9 @@ OPCODE = 65
 _VERBS = ("set", "clear", "pause", "resume", "purge")
 _LANES = ("cpu-short", "cpu-long", "io-short", "io-long")
 _CHARACTERS_MAX = 200
-_RUNNING_MAX = 10_000
-_NUMBERS_MAX = {"workers": 256, "io-threads": 1024, "loop-tasks": 1024, "max-backlog-s": 366 * 86_400}
+_LIMIT_MAX = 10_000  # the highest limit on a handler or lane, including rate limits
+# The settings, whose subject is a bare word, and the highest value of each.
+_SETTINGS_MAX = {"workers": 256, "io-threads": 1024, "loop-tasks": 1024, "max-backlog-s": 366 * 86_400}
 _SUFFIXES = {Kind.TOTAL: " (all nodes)", Kind.RATE: " (a minute, all nodes)", Kind.TENANT: " (each tenant)"}
 _DRAINED, _ARROW, _PURGE = " (drained node)", " => ", "purge:"
 
@@ -36,8 +43,9 @@ def command(change: Change) -> list[Any]:
     with suppress(CommandRefused):
         if read_command(fields) == replace(change, who=change.who[:_CHARACTERS_MAX]):
             return fields
-    is_large = change.subject.kind is Kind.RATE and (change.value or 0) > _RUNNING_MAX
-    what = f"a rate limit above {_RUNNING_MAX} per minute" if is_large else f"the name in {change.words()[1][:100]!r}"
+    is_large = change.subject.kind is Kind.RATE and (change.value or 0) > _LIMIT_MAX
+    _, subject_text = change.words()
+    what = f"a rate limit above {_LIMIT_MAX} per minute" if is_large else f"the name in {subject_text[:100]!r}"
     raise CommandRefused(f"{what} needs Quorate 0.3 or later on every node")
 
 
@@ -54,10 +62,10 @@ def read_command(fields: list[Any]) -> Change | None:
         raise CommandRefused("a limit is set to a whole number" if verb == "set" else f"{verb} takes no number")
     if verb == "clear" and subject.startswith(_PURGE):
         if not subject.removeprefix(_PURGE).startswith(("handler:", "lane:")):
-            return None
+            return None  # only handlers and lanes can be purged, so there is no such purge to forget
     else:
         _check_subject(verb, subject)
-    greatest = _NUMBERS_MAX.get(subject, _RUNNING_MAX)
+    greatest = _SETTINGS_MAX.get(subject, _LIMIT_MAX)
     if value is not None and not 1 <= value <= greatest:
         raise CommandRefused(f"{subject} is {value}: use 1 to {greatest}")
     return read_row([0, 0, who, verb, subject, value])  # the table fills in the number and the time
@@ -69,7 +77,7 @@ def row(change: Change) -> list[Any]:
 
 
 def read_row(fields: list[Any]) -> Change:
-    """Decode an old snapshot row, and recover the typed subject from the prefixes and suffixes in its string."""
+    """Decode an old snapshot row, and recover the real verb and `Subject` of a disguised change."""
     number, at_ms, who, verb_text, subject, value = fields
     verb, new_name = Verb(verb_text), ""
     if subject.startswith(_PURGE):
@@ -79,7 +87,8 @@ def read_row(fields: list[Any]) -> Change:
         kind = next((one for one, suffix in _SUFFIXES.items() if name.endswith(suffix)), kind)
         name = name.removesuffix(_SUFFIXES.get(kind, ""))
     elif kind == "source" and _ARROW in name:
-        verb, kind = Verb.RENAME if verb is Verb.PAUSE else Verb.UNRENAME, Kind.HANDLER
+        verb = Verb.RENAME if verb is Verb.PAUSE else Verb.UNRENAME
+        kind = Kind.HANDLER
         name, _, new_name = name.partition(_ARROW)
     elif kind == "source" and name.endswith(_DRAINED):
         kind, name = Kind.NODE, name.removesuffix(_DRAINED)
@@ -103,15 +112,19 @@ def _check_subject(verb: str, subject: str) -> None:
     """Raise `CommandRefused` unless the old versions accept this subject for this verb."""
     kind, _, name = subject.partition(":")
     has_name = 0 < len(name) <= _CHARACTERS_MAX
+    # Every verb accepts a handler or a lane. Set and clear also accept a setting, and pause and resume a source.
     if verb in ("set", "clear"):
-        is_valid, expected = subject in _NUMBERS_MAX, f"handler:NAME, lane:NAME, {', '.join(_NUMBERS_MAX)}"
+        is_other_valid_subject = subject in _SETTINGS_MAX
+        expected = f"handler:NAME, lane:NAME, {', '.join(_SETTINGS_MAX)}"
     elif verb == "purge":
-        is_valid, expected = False, "handler:NAME or lane:NAME"
+        is_other_valid_subject = False
+        expected = "handler:NAME or lane:NAME"
     else:
-        is_valid, expected = kind == "source" and has_name, "handler:NAME, lane:NAME or source:NAME"
+        is_other_valid_subject = kind == "source" and has_name
+        expected = "handler:NAME, lane:NAME or source:NAME"
     if kind == "lane" and name not in _LANES:
         raise CommandRefused(f"no lane {name[:50]!r}: lanes are {', '.join(_LANES)}")
     if kind == "handler" and not has_name:
         raise CommandRefused(f"a handler's name has 1 to {_CHARACTERS_MAX} characters")
-    if not is_valid and kind not in ("handler", "lane"):
+    if kind not in ("handler", "lane") and not is_other_valid_subject:
         raise CommandRefused(f"nothing is named {subject[:50]!r}: use {expected}")

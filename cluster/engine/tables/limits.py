@@ -1,10 +1,12 @@
 """The replicated table of what operators changed: limits, pauses, purges, drained nodes and renamed handlers.
 
 The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
-`freeze` to write a snapshot, and `load` to restore one. The state is immutable, so any thread may read it.
+`freeze` to write a snapshot, and `load` to restore one. The state is immutable, so any thread may read it. Nodes
+compare a hash of the results of all commands, so every version must return the same results and the same error texts.
 
 Each command is a `Change`: a verb, such as set or pause, applied to a *subject*. A subject is, for example, a handler,
-or a *lane* (a class of tasks with similar cost). The table keeps the changes that are in force, and a short history.
+a *lane* (a class of tasks with similar cost) or a *source* (a set of handlers that are loaded together). The table
+keeps the changes that are in force, and a short history.
 
 A *purge* drops the tasks that were submitted before it. Its time is the wall clock of the node that proposed it, as
 recorded in the Raft log, so all nodes agree on it. If that clock is wrong, too few or too many tasks are dropped.
@@ -35,7 +37,8 @@ from quorate.cluster.engine.tables.limit_commands import (
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane, Limits
 
-SUBJECTS_MAX = 1000  # in each of three groups: limits; purges; and pauses, drains and renames together
+# The table holds at most this many limits and this many purges. Pauses, drains and renames share a third such quota.
+SUBJECTS_MAX = 1000
 HISTORY_MAX = 200
 
 
@@ -44,12 +47,16 @@ class LimitsState:
     """The limits, pauses, purges, drains and renames in force, each with the change that caused it.
 
     Attributes:
-        number: The count of changes since the cluster was created. The newest change has this number.
-        numbers: The numeric limits, each as the change that set it.
+        number: The sequence number of the newest change. Changes are numbered from 1.
+        numbers: The numeric limits, such as a handler's concurrency. Each is stored as the change that set it.
+        paused: The paused handlers, lanes and sources.
+        purged: The latest purge of each handler or lane.
         drains: The drained nodes, which accept no tasks.
         history: The most recent changes, oldest first.
-        renames: By old and new name. Two nodes can rename one handler concurrently, so an old name may occur twice.
-        is_typed: A typed command has changed the state, so no member needs snapshots in the format of 0.2 anymore.
+        renames: The renamed handlers, keyed by `(old name, new name)`. Two nodes can rename one handler concurrently,
+            so an old name may occur twice.
+        is_typed: Whether snapshots use the typed format. The first typed command that changes the state sets this,
+            because such commands are proposed only after all nodes have been upgraded from version 0.2.
     """
 
     number: int = 0
@@ -62,11 +69,13 @@ class LimitsState:
     is_typed: bool = False
 
     def value(self, kind: Kind, name: str = "") -> int | None:
+        """Return the value of one numeric limit, or None if it is not set."""
         change = self.numbers.get(Subject(kind, name))
         return None if change is None else change.value
 
     def values(self, kind: Kind) -> dict[str, int]:
         """Return the limits of one kind by name."""
+        # A limit always has a value of at least 1, so `or 1` only narrows the type.
         return {name: change.value or 1 for name, change in _named(kind, self.numbers).items()}
 
     def in_force(self, change: Change) -> Change | None:
@@ -111,8 +120,8 @@ class LimitsTable:
     """
 
     name = "limits"
-    # The typed format did not need a new table version: a snapshot says which format it has, and nodes of version 0.2
-    # refuse such a snapshot anyway, because of its cluster version.
+    # Both snapshot formats have this table version, because `_unpacked` can tell them apart. Quorate 0.2 never loads a
+    # typed snapshot: a snapshot also records the version of the whole cluster, and 0.2 refuses a newer one.
     version = 1
     opcodes = (legacy_limits.OPCODE, OPCODE)
 
@@ -121,7 +130,10 @@ class LimitsTable:
         self._on_change = on_change
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """Return the number and the time of the newest change, which is an earlier one if this command had no effect."""
+        """Apply a command of either format, and return its change's `[sequence number, time in milliseconds]`.
+
+        If the command has no effect, return those of the most recent change instead.
+        """
         change: Change | None
         if command[0] == OPCODE:
             change = read_command(command)
@@ -151,9 +163,10 @@ def changed(state: LimitsState, change: Change) -> LimitsState:
         if entries.pop(key, None) is None:
             return state
     elif before is None:
-        pauses = len(state.paused) + len(state.drains) + len(state.renames)
-        if (len(entries) if section in ("numbers", "purged") else pauses) >= SUBJECTS_MAX:
-            raise CommandRefused(  # this text is part of the ledger's hash
+        shared_quota_used = len(state.paused) + len(state.drains) + len(state.renames)
+        quota_used = len(entries) if section in ("numbers", "purged") else shared_quota_used
+        if quota_used >= SUBJECTS_MAX:
+            raise CommandRefused(  # nodes compare a hash of this text, so it must never change
                 f"{SUBJECTS_MAX} of this kind are in force already: clear, resume, or `limit clear purge:..` one first"
             )
         entries[key] = change
@@ -186,7 +199,10 @@ def _named(kind: Kind, changes: Mapping[Subject, Change]) -> dict[str, Change]:
 
 
 def _packed(state: LimitsState) -> bytes:
-    """Return `[number, limits, pauses, purges, history]`, followed by `True` if the rows are typed."""
+    """Serialize the state as `[number, limits, pauses, purges, history]`, followed by `True` if the rows are typed.
+
+    The `pauses` list also holds the drains and renames, which version 0.2 stores as pauses.
+    """
     pauses = [*state.paused.values(), *state.drains.values(), *state.renames.values()]
     pauses.sort(key=lambda change: change.number)
     row = _row if state.is_typed else legacy_limits.row

@@ -1,9 +1,11 @@
 """The partitions that this node currently reads, shared by the threads of the log scanner (`log_scanner.py`).
 
-One lock orders each partition's events: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
+Ownership is by partition *number*: the owner of number 3 reads partition 3 of several topics. A `Grant` is this node's
+ownership of one number, and its `epoch` increases with each new owner. A grant is *leaving* while it is handed over to
+another node. Each partition that is open under a grant has an `OwnedLog`, called `log` below.
 
-The events go to the `inbox` of the thread that dispatches tasks. A *grant* is this node's ownership of one partition
-number, and its `epoch` changes with each new owner. A grant is *leaving* while it is handed over to another node.
+Changes are reported as events to the `inbox` of the thread that dispatches tasks. One lock keeps each partition's
+events in order: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
 """
 
 from __future__ import annotations
@@ -25,12 +27,16 @@ _assignments = itertools.count(1)
 class OwnedLog:
     """One partition during one period of reading it, which is called an assignment.
 
+    `opening` has the offsets and the checkpoint that were read from Kafka when the assignment began.
+
     Attributes:
+        id: The topic and the partition number.
+        partition: The topic, the partition number and a unique ID of this assignment. Events carry this value.
         position: The next offset to scan.
-        anchor: The offset at which fetching starts. If the record before `position` exists, it is fetched too: its
-            leader epoch shows whether the log was truncated, and lets the client library detect later truncations.
-            None after that check.
-        saved: What has been committed, and what is still to be.
+        anchor: The offset of the first fetch, or None once the scanner has checked that Kafka did not truncate the
+            partition. It is one before `position` if that record still exists. The record's Kafka leader epoch reveals
+            an earlier truncation, and lets the client library detect later ones.
+        saved: Tracks the committed offset and the commits that are still pending.
     """
 
     def __init__(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
@@ -63,6 +69,8 @@ class OwnedLogs:
             self.grants = dict(grants)
             for log in self.logs.values():
                 grant = grants.get(log.partition.number)
+                # Close the log if this node lost the grant, if the grant had another owner in between, or if its
+                # handover was called off.
                 if grant is None or grant.epoch != log.grant_epoch or (log.is_leaving and not grant.is_leaving):
                     self.close(log)
                 elif grant.is_leaving and not log.is_leaving:
@@ -70,11 +78,12 @@ class OwnedLogs:
                     self._inbox.put(Leaving(log.partition))
 
     def open(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
-        """Add a partition, unless its grant has changed while Kafka was being asked."""
+        """Add a partition, unless its grant changed while the caller was reading `opening` from Kafka."""
         with self._lock:
             _, number = partition
             if self.grants.get(number) == grant:
                 log = OwnedLog(partition, grant, opening)
+                # Clean means that the previous owner handed over gracefully, and that no truncation is suspected.
                 is_clean = grant.is_clean and partition not in self.truncated
                 self.logs, self.truncated = {**self.logs, partition: log}, self.truncated - {partition}
                 self._inbox.put(Opened(log.partition, opening.start, opening.end, opening.checkpoint, is_clean))

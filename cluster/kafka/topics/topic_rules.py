@@ -2,6 +2,9 @@
 
 Managed services and company policies reject some settings, and Kafka applies a request to a topic all or nothing. The
 settings are therefore requested in separate steps, so that a rejected one does not take the others with it.
+
+A node must not run without a *required* setting (`is_required`), whereas lacking an *optional* one (`is_optional`)
+costs only disk space. Some settings are neither, such as `min.insync.replicas` under `--acks 1`.
 """
 
 from __future__ import annotations

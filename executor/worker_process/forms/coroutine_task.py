@@ -3,6 +3,10 @@
 The *slot table* is shared memory in which the worker lists its running tasks, so that the node can tell which were
 running after a crash. A task's row also holds its *lease*, the node's time-limited right to run it, if it needs one. An
 *interrupt* is a timeout or a cancellation.
+
+A handler's coroutine is awaited through a wrapper that sees each *step*, the code between two suspensions. `Steps` only
+ends a child process that the handler has forked. `MeasuredSteps` also times each step, which yields a `Sample` of the
+run's cost. For speed, only some runs are measured: the handler's `pace` counts down to the next one.
 """
 
 from __future__ import annotations
@@ -41,12 +45,15 @@ class CoroutineTask:
     """A task that runs in the event loop.
 
     Attributes:
+        _loop: What all tasks of this worker share. This is not the asyncio event loop.
         number: The number by which the node identifies this run.
         row: The task's row in the slot table.
         fields: The `Task` as a list.
         capture: Collects the handler's output.
-        solo_start_count: The value of `TaskInbox.started_count` if the task started while no other was running, and
-            otherwise 0. If the count is still the same when the task ends, it ran alone and its measurement is exact.
+        solo_start_count: Detects whether the task ran alone, in which case its measurement is exact. It is the
+            worker's count of started tasks (`TaskInbox.started_count`) when this one started, or 0 if another task was
+            running then. The task ran alone if the worker's count still equals this value at the end.
+        call: The handler's function and settings, once they have been looked up.
         interrupted: The interrupt that the task received, if any. A task is interrupted at most once.
     """
 
@@ -62,7 +69,7 @@ class CoroutineTask:
     _value: object = None
     _error: BaseException | None = None
     _context: TaskContext | None = None
-    _steps: MeasuredSteps | None = None
+    _steps: MeasuredSteps | None = None  # set only if this run is measured
     _sample: Sample | None = None
     _timer: asyncio.TimerHandle | None = None
     _is_in_handler: bool = False  # whether the handler is running and can be cancelled
@@ -112,10 +119,10 @@ class CoroutineTask:
         call.pace.left -= 1  # counts down to the handler's next measured run
         coroutine = traced(call, self.fields)(*args, **kwargs)
         if call.timeout_s is not None:
-            loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(call.timeout_s, self._loop.on_timeout, self)
+            event_loop = asyncio.get_running_loop()
+            self._timer = event_loop.call_later(call.timeout_s, self._loop.on_timeout, self)
         self._is_in_handler = True
-        if call.pace.left > 0:
+        if call.pace.left > 0:  # this run is not measured
             return Steps(coroutine, services.fork_guard)
         self._steps = MeasuredSteps(coroutine, services.fork_guard, self._loop.clocks)
         return self._steps

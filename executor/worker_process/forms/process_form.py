@@ -3,13 +3,18 @@
 The main thread receives a list of tasks, calls their handlers in order, and buffers the results. Each task arrives as a
 list of `Task` fields and is identified by its `number`. A *batch handler* gets the whole list in one call instead.
 
-Before each call, the task is written to row 0 of the *slot table*. That is shared memory, from which the node can tell
-which task caused a crash. If the task needs a *lease*, the node's time-limited right to run it, the row holds that too.
+Before each call, the task is written to the *slot table*. That is shared memory with a row for each running task, from
+which the node can tell which task caused a crash. If the task needs a *lease*, the node's time-limited right to run it,
+the row holds that too. A single task always uses row 0, which is the 0 in `starts[0]`, `leases.leave(0)` and so on.
 
 A second thread, the *side thread*, receives the node's commands. It can *recall* a task that has not started, so that
 it runs elsewhere. It can also *interrupt* the running task, which raises an exception in it for a timeout or
 cancellation. Both happen under the lock that the main thread takes to start a task. Each task is therefore either run
 or recalled, never both and never neither.
+
+A *foreign* handler, such as one in Java or C, cannot receive exceptions. The side thread enforces its timeout in
+`tick`, and the interrupted handler ends with `ForeignError`. `INTERRUPTS` lists the exceptions that an interrupt raises
+in Python code, and `INTERRUPTED` adds `ForeignError` to them.
 """
 
 from __future__ import annotations
@@ -35,14 +40,15 @@ from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
 FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
-TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing the timeout of a foreign handler, such as one in Java or C
+TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing the timeout of a foreign handler
 IDLE_TICK_S = 0.5
 
 
 class ProcessForm:
     """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `tick`."""
 
-    # Heartbeat fields that only the concurrent forms need. Here the node sees a hanging task in the slot table.
+    # The heartbeat reports these counts for every form, but only the forms that run tasks concurrently use them. In
+    # this form, the node detects a hanging task through the slot table.
     stuck = 0
     abandoned = 0
 
@@ -61,14 +67,14 @@ class ProcessForm:
         self._sample: Sample | None = None  # the measurement of the current task, until it is reported
         self._loop: asyncio.AbstractEventLoop | None = None
         # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
-        set_wait_listener(lambda waits: services.side.post(["waits", self._interrupt.running, waits]))
+        set_wait_listener(lambda is_waiting: services.side.post(["waits", self._interrupt.running, is_waiting]))
         # If a synchronous handler returns an awaitable, run that in this worker's loop.
         set_awaitable_runner(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
     def serve(self) -> None:
         """Run tasks until the input is closed."""
-        for first, tasks in self._services.receive():
-            self._run(first, tasks)
+        for first_number, tasks in self._services.receive():
+            self._run(first_number, tasks)
         self._results.flush_and_wait()
 
     def wait_for(self, awaitable: Awaitable[Any]) -> Any:
@@ -117,19 +123,23 @@ class ProcessForm:
         self._results.flush()
 
     def _run(self, first: int, tasks: list[list[Any]]) -> None:
-        """Run tasks that were received together, continuing after an interrupt that arrives outside a handler."""
+        """Run tasks that were received together. They are numbered consecutively, starting at `first`.
+
+        An interrupt can be raised just before a handler starts or just after it ends, and so escape from `_run_each`.
+        It is then reported as that task's failure, and the remaining tasks still run.
+        """
         waiting = enumerate(tasks, first)
         self._services.output.everywhere = self._capture  # captures the output of all threads
         while True:
             try:
                 self._run_each(waiting)
                 break
-            except INTERRUPTS as interrupt:  # raised just before the handler started or just after it ended
+            except INTERRUPTS as error:
                 self._services.table.starts[0] = 0.0
                 self._services.leases.leave(0)
-                self._report_failure(self._last_started, tasks[self._last_started - first], interrupt)
+                self._report_failure(self._last_started, tasks[self._last_started - first], error)
         self._services.output.everywhere = None
-        self._capture.take()
+        self._capture.take()  # discard output that was written after the last task was reported
         self._results.flush()
 
     def _run_each(self, waiting: Iterator[tuple[int, list[Any]]]) -> None:
@@ -231,7 +241,10 @@ class ProcessForm:
     def _run_batch(
         self, call: HandlerCall, first: tuple[int, list[Any]], others: Iterator[tuple[int, list[Any]]]
     ) -> None:
-        """Run `first` and all `others`, which were sent together, in one call of a batch handler."""
+        """Run the tasks that were sent together in one call of a batch handler.
+
+        `first` and each of `others` is a `(number, task)` pair.
+        """
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
         with self._lock:
             interrupt.running = 0
@@ -242,9 +255,10 @@ class ProcessForm:
             self._last_started, _ = tasks[-1]
         first_number, _ = first
         # Numbers only increase, so an interrupted task from `first_number` on belongs to this batch.
-        calls = batch.begin(is_interrupted=lambda: interrupt.interrupted >= first_number)
-        if calls:
-            number = next(iter(batch.members))  # the first admitted task stands for the whole call
+        items = batch.begin(is_interrupted=lambda: interrupt.interrupted >= first_number)
+        if items:  # one for each task that may start; `begin` has already reported the others as failed
+            # Interrupts and output belong to a single task, so the batch's first task represents the whole call.
+            number = next(iter(batch.members))
             self._capture.task = batch.members[number].fields
             function = traced_batch(call, [member.fields for member in batch.members.values()])
             outcome: Sequence[object] | BaseException
@@ -255,12 +269,12 @@ class ProcessForm:
                     if batch.is_cancelled:
                         interrupt.cancel(number)
                     interrupt.set_timeout(call.timeout_s)
-                    value = self.wait_for(self._interruptible(function(calls))) if call.is_async else function(calls)
+                    value = self.wait_for(self._interruptible(function(items))) if call.is_async else function(items)
                 finally:
                     if fork_guard.is_child:
                         fork_guard.exit_child()  # before touching any shared state
                     interrupt.running = 0
-                outcome = values_of(call.handler, value, len(calls))
+                outcome = values_of(call.handler, value, len(items))
             except BaseException as error:
                 outcome = error
             sample, output = self._meter.end(io_s=batch.end()), self._capture.take()
@@ -288,6 +302,6 @@ class ProcessForm:
 
     def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
         is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
-        interrupt = self._interrupt.why if is_interrupted else None
+        why_interrupted = self._interrupt.why if is_interrupted else None
         sample, self._sample = self._sample, None
-        self._results.fail(number, task, self._current, error, interrupt, sample, self._capture.take())
+        self._results.fail(number, task, self._current, error, why_interrupted, sample, self._capture.take())

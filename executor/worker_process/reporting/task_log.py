@@ -1,12 +1,18 @@
-"""Captures the log records of handlers, respecting any logging configuration in their modules.
+"""Captures the log records that tasks emit, respecting the application's logging configuration.
 
-By default, records from INFO upward are written in the format of the node's log, which names the task. If a module sets
-only a level (`logging.basicConfig(level=...)`), that level is used with the same format. A custom format is left
-unchanged, because a program may parse it. No record is written twice.
+By default, records from INFO upward are written in the format of the node's log, which names the task. If the
+application sets only a level (`logging.basicConfig(level=...)`), that level is used with the same format. A custom
+format is left unchanged, because a program may parse it. No record is written twice.
 
-Each record has two destinations, both reached through `Output`: the text that is stored with the current task (`keep`),
-and the node's log (`lines`), which is optional. `sys.stdout` and `sys.stderr` have been replaced by `OutputStream`
-objects.
+A record can go to three places, all reached through `Output`:
+
+- `Output.keep` adds it to the output that is stored with the running task, if there is one.
+- `Output.lines` formats it and writes it to the node's log. It is None if task output should not appear there.
+- `Output.write_outside` writes it unchanged to the real stderr. This is for records in a custom format, and for records
+  from outside a task while `lines` is None.
+
+The worker has replaced `sys.stdout` and `sys.stderr` with `OutputStream` objects, which capture what a task prints. In
+this module, "handler" always means a `logging.Handler`.
 """
 
 from __future__ import annotations
@@ -42,20 +48,23 @@ class TaskLog(logging.Handler):
             self.handleError(record)
 
     def join(self) -> None:
-        """Adapt to the current logging configuration. Call this again after any code that may have changed it."""
+        """Install log capture alongside the application's logging configuration.
+
+        Call this again after any code that may have changed that configuration.
+        """
         root = logging.getLogger()
         # Become the root's handler, unless the application has one there that accepts INFO.
         if self not in root.handlers and not any(each.level <= logging.INFO for each in root.handlers):
             root.addHandler(self)
             if root.level == logging.WARNING:  # Python's default
                 root.setLevel(logging.INFO)
-        # Find the application's handlers that write to stdout or stderr, whose records would be treated as printed
-        # text. Replace a root handler that has the default format, and let the others keep their format.
+        # A handler that writes to stdout or stderr would have its records captured as printed text. If it is a root
+        # handler with the default format, take its place. Otherwise give it a stream that preserves its format.
         for logger in _loggers():
             for handler in tuple(logger.handlers):
                 if not (isinstance(handler, logging.StreamHandler) and isinstance(handler.stream, OutputStream)):
                     continue
-                if logger is root and _has_no_format(handler):
+                if logger is root and _has_default_format(handler):
                     root.removeHandler(handler)
                     self.setLevel(handler.level)
                     root.addHandler(self)
@@ -77,7 +86,9 @@ class _PassThroughStream(io.TextIOBase):
 
     def write(self, text: str) -> int:
         self._output.keep(text)
-        if self._output.current is None or self._output.lines is not None:
+        is_outside_task = self._output.current is None
+        logs_task_output = self._output.lines is not None
+        if is_outside_task or logs_task_output:
             self._output.write_outside(text)
         return len(text)
 
@@ -89,7 +100,7 @@ def _loggers() -> Iterator[logging.Logger]:
             yield known
 
 
-def _has_no_format(handler: logging.Handler) -> bool:
+def _has_default_format(handler: logging.Handler) -> bool:
     formatter = handler.formatter
     return formatter is None or (type(formatter) is logging.Formatter and formatter._fmt == logging.BASIC_FORMAT)
 
