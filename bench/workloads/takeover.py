@@ -1,12 +1,12 @@
 """Kill a node that holds many claims, and measure when the others start to check its tasks and when they finish them.
 
-A node claims only tasks that it can start, so the tasks are coroutines that never end. Two of the three nodes are
-drained while the third starts them all. Then the two are resumed and the third is killed. Each of its tasks is checked,
-which takes 1 ms and finds no effect, and is run again. This time it ends immediately.
-
 A *claim* is a node's exclusive right to run an exactly-once task. A *check* is the handler's function that reports
-whether the task's effect has already happened. A *drained* node is paused and runs no tasks. The tasks never end on the
-first node because they start before the file `gate` exists.
+whether the task's effect has already happened. A *drained* node is paused and runs no tasks.
+
+A node claims only tasks that it can start, so the tasks are coroutines, which never end if they start before the file
+`gate` exists. Two of the three nodes are drained while the third starts them all. Then the two are resumed, `gate` is
+created and the third node is killed. Each of its tasks is checked, which takes 1 ms and finds no effect, and is run
+again. This time it ends immediately.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ HANDLERS = ("bench.handlers.guarantee_handlers",)
 CLAIMS = 1_000
 LOOP_TASKS = 1_024  # concurrent coroutine tasks; the highest limit that a node accepts
 POLL_INTERVAL_S = 0.05
-HELD_WITHIN_S = 60.0
+NODE_STATE_WITHIN_S = 60.0
 DONE_WITHIN_S = 120.0
 HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
 
@@ -50,7 +50,7 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
         client.set_limit("loop-tasks", LOOP_TASKS)
-        # No warm-up: once a task has finished, the handler gets an adaptive concurrency limit that starts at 16.
+        # Do not warm up: after its first finished task, the handler would be limited to 16 concurrent tasks at first.
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)
         others = [view for view in views if view is not victim]
@@ -83,10 +83,10 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
 
 def await_nodes(client: Client, condition: Callable[[NodeView], bool], state: str) -> None:
     """Wait until all nodes of `client` meet `condition`. `state` names it in the error message."""
-    deadline = time.monotonic() + HELD_WITHIN_S
+    deadline = time.monotonic() + NODE_STATE_WITHIN_S
     while not all(map(condition, client.nodes())):
         if time.monotonic() > deadline:
-            raise RuntimeError(f"a node was not {state} within {HELD_WITHIN_S:g} s")
+            raise RuntimeError(f"a node was not {state} within {NODE_STATE_WITHIN_S:g} s")
         time.sleep(POLL_INTERVAL_S)
 
 

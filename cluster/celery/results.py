@@ -245,7 +245,7 @@ class EagerResult(AsyncResult):
 
 
 def _normalized_id(task_id: str) -> str:
-    """Return the same text for both forms of an ID."""
+    """Return the same text for both forms of a task ID: the key in decimal, and the UUID that contains the key."""
     key = known_key(task_id)
     return task_id if key is None else uuid_of(key)
 

@@ -2,10 +2,14 @@
 
 Read `Parts.__init__` from top to bottom to see which part depends on which.
 
-The main parts are these. `keys` is the ledger, the state that Raft replicates, where a *claim* is the right to run a
-task and a *mark* records it as executed. The scanner reads the task topic, and the delayer reads the topics of delayed
-tasks. The keeper tells both which partitions this node owns. The flow thread decides which tasks start, and the
-executor runs them in worker processes.
+The main parts are:
+
+- `keys`, the `KeyService`: this node's access to the *ledger*, the state that Raft replicates. In the ledger, a *claim*
+  is the right to run a task, and a *mark* records the task as executed.
+- `TopicsOwner` confirms that the Kafka topics belong to this cluster, and then starts the parts that use them.
+- `LogScanner` reads the task topic, and `Delayer` reads the topics of delayed tasks.
+- `PartitionKeeper` tells those two which partitions this node owns.
+- `FlowThread` decides which tasks start, and the executor runs them in worker processes.
 """
 
 from __future__ import annotations
@@ -75,8 +79,8 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee
 
-FLUSH_S = 2.0
-LEAVE_S = 6.0
+FLUSH_S = 2.0  # timeout for flushing the ledger to disk before Kafka offsets are committed
+LEAVE_S = 6.0  # timeout for handing over the partitions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,9 +107,13 @@ class LocalParts:
 
 
 class Parts:
-    """The components that need Kafka.
+    """The components that need Kafka, built on `core`, the ones that do not.
 
-    To stop them, call `stop_deciding`, then stop the executor and call `hand_over` concurrently, and then call `stop`.
+    Shutdown has three steps:
+
+    1. Call `stop_deciding`.
+    2. Stop the executor. That blocks while tasks finish, so another thread may call `hand_over` in the meantime.
+    3. Call `stop`, which also hands over the partitions if that has not happened yet.
     """
 
     def __init__(self, core: LocalParts) -> None:
@@ -113,18 +121,19 @@ class Parts:
         settings, keys, executor, limits = core.settings, core.keys, core.executor, core.limits
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
         guarantee, lane_for = Guarantee(settings.guarantee), core.labels.lane_for
-        ledger, others = NodeLedger(keys), OtherNodes(keys)
+        ledger_calls, others = NodeLedger(keys), OtherNodes(keys)
         flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
         flushes = FlushBarrier(partial(keys.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
 
         has_legacy = has_legacy_topics(settings)
         self._upgrade = upgrade = Upgrade(keys, core.version, has_legacy and may_have_old_nodes(settings), failed)
 
-        # Producers for single submits, for bulk submits, and for records that all replicas must acknowledge.
+        # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
+        # all replicas must acknowledge.
         prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
-        producer = TaskProducer(kafka, acks=settings.acks, name="tasks", counts_from=prompt)
+        bulk = TaskProducer(kafka, acks=settings.acks, name="tasks", counts_from=prompt)
         durable = TaskProducer(kafka, acks="all", name="results")
-        self._producers = (producer, prompt, durable)
+        self._producers = (bulk, prompt, durable)
 
         # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
         self._owner = TopicsOwner(
@@ -138,7 +147,7 @@ class Parts:
         )
 
         # The path of a task: scanner -> flow -> executor -> flow -> results, marks, offsets.
-        notes = RunNotes(is_kept=settings.history_mb > 0)
+        run_notes = RunNotes(is_kept=settings.history_mb > 0)  # finished runs, buffered for the task history
         context = FlowContext(
             settings=settings,
             keys=keys,
@@ -152,7 +161,7 @@ class Parts:
         self._scanner = scanner = LogScanner(
             kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=self._owner.monitor
         )
-        self._flow = flow = FlowThread(context, scanner, durable, core.inbox, notes, failed=failed)
+        self._flow = flow = FlowThread(context, scanner, durable, core.inbox, run_notes, failed=failed)
         self._delayer = Delayer(
             kafka, prefix, durable, keys, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
         )
@@ -173,16 +182,16 @@ class Parts:
             dead_topic(prefix),
             durable,
             ttl_s=settings.result_ttl_s,
-            first_unissued_key=ledger.high_water,
+            first_unissued_key=ledger_calls.high_water,
             failed=failed,
         )
 
         # Requests of applications and operators.
-        absent = AbsentHandlers(settings.data_dir, executor.handlers)
+        absent = AbsentHandlers(settings.data_dir, executor.handlers)  # remembers the handlers of remote workers
         submits = Submits(
             prefix,
             keys,
-            producer,
+            bulk,
             prompt,
             durable,
             handlers=executor.handlers,
@@ -195,13 +204,16 @@ class Parts:
             may_issue_keys=self._owner.is_confirmed.wait,
             absent=lambda: absent.days,
         )
-        self._history = TaskHistory(kafka, prefix, prompt, notes, node=settings.name, is_kept=settings.history_mb > 0)
-        delays, delayed = DelayLookup(kafka, prefix, partial(is_confirmed, keys)), DelayedTasks(kafka, prefix, keys)
+        self._history = TaskHistory(
+            kafka, prefix, prompt, run_notes, node=settings.name, is_kept=settings.history_mb > 0
+        )
+        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, keys))  # finds delayed tasks by key
+        delayed = DelayedTasks(kafka, prefix, keys)  # lists them by due time
         dead = DeadTasks(kafka, prefix, keys, self._results, submits, durable)
         stored = StoredTasks(kafka, prefix)
         doubts = Doubts(keys, stored, flow.envelope)
         changes = OperatorChanges(keys, limits, core.version)
-        missing = MissingHandlers(
+        missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
             others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
         runs = NodeRuns(
@@ -216,7 +228,7 @@ class Parts:
             self._flow,
             self._results,
             core.reports,
-            delays,
+            delay_lookup,
             is_stopping=core.is_stopping,
             loss=lambda: self._owner.loss,
         )
@@ -241,7 +253,7 @@ class Parts:
                 executor,
                 self._flow,
                 tasks,
-                delays,
+                delay_lookup,
                 stored,
                 self._history,
                 submits,
@@ -281,18 +293,18 @@ class Parts:
                 peers=self._peer_queries,
                 waiting=WaitingTasks(kafka, prefix, keys),
                 delayed=delayed,
-                early=EarlyRuns(prefix, keys, delays, durable),
+                early=EarlyRuns(prefix, keys, delay_lookup, durable),
                 partition_count=lambda: scanner.task_partitions,
             ),
         )
 
         # Background work.
-        files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
+        tls = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         settled = SettledRecords(
-            kafka, dead_topic(prefix), outcome_of=ledger.outcome_of, is_settled=self._results.is_settled
+            kafka, dead_topic(prefix), outcome_of=ledger_calls.outcome_of, is_settled=self._results.is_settled
         )
         self._topics = TopicChores(settings, keys, settled, self._owner, failed=failed)
-        self._totals = SharedTotals(limits, keys, executor, flow, failed=failed)
+        self._totals = SharedTotals(limits, keys, executor, flow, failed=failed)  # shares of cluster-wide limits
         self._housekeeping = Housekeeping(
             settings,
             limits,
@@ -309,21 +321,21 @@ class Parts:
                 lambda: self._scheduler.start_if_needed() if self._owner.is_confirmed.is_set() else None,
                 self._drain.apply,
                 doubts.watch,
-                delays.close_if_idle,
+                delay_lookup.close_if_idle,
                 runs.sample,
                 self._history.store,
                 lambda: core.handlers.set_disabled(limits.state().paused_sources()),
-                LastWill(settings.listen, keys, executor, files).renew,
+                LastWill(settings.listen, keys, executor, tls).renew,
                 VoteKeeper(keys, settings.replace_after_s).update,
                 OrderKeeper(keys, core.orders).propose,
             ),
             failed=failed,
         )
 
-        self._tenants = TenantLeases(flow, keys, failed=failed)
+        self._tenants = TenantLeases(flow, keys, failed=failed)  # shares of per-tenant limits
 
     def start(self) -> None:
-        """Start the parts that do not touch the topics. The others follow once their ownership is confirmed."""
+        """Start the parts that do not touch the topics. `TopicsOwner` starts the others later."""
         self.is_started = True
         self._drain.apply()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._keeper)
@@ -343,7 +355,10 @@ class Parts:
             part.start()
 
     def trouble(self) -> str:
-        """Return why this node is not ready, or "". A Kafka outage is ignored, or no node would be ready."""
+        """Return why this node is not ready, or "" if it is.
+
+        A Kafka outage does not count, because it would make all nodes unready together.
+        """
         if self._owner.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
         if not self._owner.is_confirmed.is_set():

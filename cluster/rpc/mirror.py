@@ -26,27 +26,27 @@ def fill(message: Message, value: Any) -> Message:
     """Copy all fields of `value` that are not None into `message`, and return it."""
     target: Any = message
     for field in fields(value):
-        name, one = field.name, getattr(value, field.name)
-        if one is None:
+        name, field_value = field.name, getattr(value, field.name)
+        if field_value is None:
             continue
         if name == "arguments":
-            target.arguments, target.zones = split_zones(one)
-        elif isinstance(one, dict):
-            getattr(target, name).update(one)
-        elif isinstance(one, tuple):
-            add_all(getattr(target, name), one)
+            target.arguments, target.zones = split_zones(field_value)
+        elif isinstance(field_value, dict):
+            getattr(target, name).update(field_value)
+        elif isinstance(field_value, tuple):
+            add_all(getattr(target, name), field_value)
         else:
-            setattr(target, name, one)
+            setattr(target, name, field_value)
     return message
 
 
 def add_all(repeated: Any, values: Sequence[Any]) -> None:
     """Append values to a repeated field, converting dataclasses to messages."""
-    for one in values:
-        if is_dataclass(one):
-            fill(repeated.add(), one)
+    for item in values:
+        if is_dataclass(item):
+            fill(repeated.add(), item)
         else:
-            repeated.append(one)
+            repeated.append(item)
 
 
 def read(kind: type[Value], message: Any) -> Value:

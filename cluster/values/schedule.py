@@ -82,7 +82,8 @@ def cron_warnings(cron: str) -> list[str]:
     for text, (unit, period, size) in zip(cron.split(), _CRON_FIELDS, strict=False):
         for found in re.finditer(r"(?:^|,)((\*|\w+-\w+|\w+)/(\d{1,9}))", text):
             expression, span, step = found[1], found[2], int(found[3])  # such as "*/45", "*" and 45
-            is_uneven = span == "*" and unit != "day" and step and size % step  # months differ in length anyway
+            # A step that does not divide the period leaves a shorter gap. Days are exempt, as months differ in length.
+            is_uneven = span == "*" and unit != "day" and step and size % step
             if step > size or is_uneven:
                 effect = f"it matches only once per {period}" if step > size else "the last gap is shorter"
                 warnings.append(

@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class WebServer:
-    """Serves `app` at `address` from `start` until `stop`, over TLS if `files` is given.
+    """Serves `app` at `address` from `start` until `stop`, over TLS if certificate `files` are given.
 
     `on_shutdown` is called in the event loop at shutdown, to end open streams.
     """
@@ -131,7 +131,7 @@ class _Connection(HttpToolsProtocol):
         self.loop.call_later(REQUEST_S, self._close_if_idle)
 
     def _close_if_idle(self) -> None:
-        if self.cycle is None:
+        if self.cycle is None:  # Uvicorn creates a request-response cycle when a request arrives
             self.transport.close()
 
 

@@ -1,8 +1,8 @@
 """The `Check` protocol, and validation of a check's answers and settings.
 
 If a node crashes after an exactly-once task's side effect but before the task is recorded as executed, the cluster does
-not know whether the effect happened. The check finds out by querying the target system, such as a database, a directory
-or a service.
+not know whether the effect happened. The handler's *check* is a function that finds out by querying the target system,
+such as a database, a directory or a service.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Check(Protocol):
 
     @property
     def settle_s(self) -> float:
-        """Seconds to wait for a late effect before an observing check is called. It must then be greater than 0."""
+        """Seconds to wait for a late effect before an observing check is called. Only a fencing check may use 0."""
         ...
 
     def __call__(self, context: Context, /, *args: Any, **kwargs: Any) -> CheckReturn | Awaitable[CheckReturn]:

@@ -1,20 +1,24 @@
 """Decides from measured run times where and how each handler's tasks are run.
 
 Tasks are measured separately for each handler and *kind*, a named subset of the handler's tasks. The scheduler reports
-run times here, and they are kept in one *row* per handler and kind. `classifier.py` turns a row into a *label*: short
-or long, and CPU-bound or I/O-bound. A label is *provisional* at first, and *settled* after enough runs.
+run times here, and they are kept in one *row* per handler and kind. The number of rows is limited, so a kind for which
+there is no room *shares* the row of the handler's tasks that have no kind.
+
+Each row has a classifier (`classifier.py`), which decides whether the tasks are CPU-bound or I/O-bound (their
+*resource*), and whether they are short or long. The boundary between short and long is the *cutoff*, which adapts to
+the workload. This verdict is the row's *label*. It is *provisional* at first, and *settled* after enough runs.
 
 From the label and the handler's declaration, `Labels` answers three questions:
 
 - `lane`: in which of the four queues (*lanes*) do the tasks wait? There is one for each possible label.
 - `form`: which type of worker process (*runner*) takes them? It runs one task at a time, or many in threads or in an
   event loop.
-- `batch_tasks`: how many are sent to a runner together? This does not apply to a *batch handler*, which runs many tasks
-  in a single call and declares its own size.
+- `batch_tasks`: how many are sent to a runner in one message, to be run as separate calls? This is unrelated to a
+  *batch handler*, which is declared with the `batch` option and processes many tasks in a single call.
 
 The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
 other nodes (`set_peer_labels`), a provisional local label, or the default. The default is io-short for coroutines and
-otherwise cpu-short, where timing is exact.
+otherwise cpu-short, whose tasks have a process to themselves and can therefore be measured exactly.
 """
 
 from __future__ import annotations
@@ -37,9 +41,9 @@ REASONS_KEPT = 200
 
 TICK_S = 1.0
 CUTOFF_TICK_S = 30.0
-RATE_WEIGHT = 0.5  # weight of the latest 30 s
+RATE_WEIGHT = 0.5  # weight of the latest `CUTOFF_TICK_S` in the moving average of runs per second
 LOAD_SAMPLES = 20  # a handler with fewer samples does not influence the cutoff
-SLOTS_FIRST = {Resource.CPU: 3, Resource.IO: 32}
+SLOTS_FIRST = {Resource.CPU: 3, Resource.IO: 32}  # the number of worker slots to assume until `resize` is called
 
 BATCH_S = 0.002  # target run time of a batch
 BATCH_TASKS_MAX = 256
@@ -71,7 +75,12 @@ class Labels:
         return self._learned_lane(handler, kind, is_async=declared is not None and declared.is_async)
 
     def form(self, handler: str, kind: str, *, alone: bool = False) -> Form:
-        """Return the type of runner for these tasks. With `alone`, each task needs a process to itself."""
+        """Return the type of runner for these tasks. With `alone`, each task needs a process to itself.
+
+        Unless the declaration or the source of the handler decides, CPU-bound tasks run one per process. I/O-bound
+        coroutines share an event loop, if they do not block it. Other I/O-bound tasks run in threads if the handler
+        allows that, and otherwise in `IO_PROCESS`, a larger pool of processes that run one task each.
+        """
         declared = self._handlers.get(handler)
         if declared is not None and declared.source.is_remote:
             return Form.THREADS
@@ -90,7 +99,7 @@ class Labels:
         return Form.PROCESS if row is not None and row.classifier.blocks_loop else Form.LOOP
 
     def batching(self, handler: str) -> Batch | None:
-        """Return the handler's `batch` option. The measurements of a batch handler are those of its calls."""
+        """Return the handler's `batch` option, if any. A batch handler is measured per call, not per task."""
         declared = self._handlers.get(handler)
         return None if declared is None else declared.batch
 
@@ -100,11 +109,14 @@ class Labels:
         return (row is None or not row.classifier.is_settled) and (handler, kind) not in self._peers
 
     def queue_kind(self, handler: str, kind: str) -> str:
-        """Return the kind under which tasks are queued. Kinds that share a row share a queue, to bound the queues."""
+        """Return the kind under which tasks are queued: "" if it shares a row, which limits the number of queues."""
         return "" if self._rows.is_shared(handler, kind) else kind
 
     def mean_s(self, handler: str, kind: str) -> float | None:
-        """Return a task's expected run time in seconds, or its share of a full batch, or `None` if it is unknown."""
+        """Return a task's expected run time in seconds, or `None` if it is unknown.
+
+        For a batch handler, this is the time of one call divided by the declared batch size.
+        """
         row = self._rows.find(handler, kind)
         if row is not None and row.estimate_s is not None:
             run_s = row.estimate_s
@@ -116,10 +128,11 @@ class Labels:
         return run_s if batch is None else run_s / batch.size
 
     def batch_tasks(self, handler: str, kind: str) -> int:
-        """Return the batch size, from 1 to 256 tasks, that amounts to about 2 ms of work.
+        """Return how many tasks to send to a runner together: about 2 ms of work, and from 1 to 256 tasks.
 
-        Tasks that are long, unknown or have recently overrun are not batched. A batch is at most half of the handler's
-        `recycle_after`, because two batches can be in flight when the process is due for replacement.
+        Tasks are sent singly if they are long or unknown, or if one recently ran for much too long (see `overran`).
+        `recycle_after` is the number of tasks after which a handler's process is replaced. A batch is at most half of
+        that, because two batches can be in flight when the replacement is due.
         """
         row = self._rows.find(handler, kind)
         if row is not None and row.classifier.overran_recently:
@@ -138,12 +151,12 @@ class Labels:
         """Return the cutoff: the highest p95 run time that counts as short."""
         return self._cutoffs[resource]
 
-    # Events. Each returns the labels whose lane or form has changed. A label without a kind also applies to the kinds
-    # that share its row.
+    # Events. Each returns the labels whose lane or form has changed. If a returned label has no kind, the change also
+    # applies to the kinds that share the handler's row.
 
     def observe(self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float) -> list[Label]:
         """Record `count` finished runs, of which `samples` were measured."""
-        row = self._rows.own(handler, kind) or self._row(handler, kind, now)
+        row = self._rows.own(handler, kind) or self._new_or_shared_row(handler, kind, now)
         row.observed_s = now
         classifier = row.classifier
         runs = count if self.batching(handler) is None else len(samples)  # every call is measured once
@@ -154,7 +167,7 @@ class Labels:
 
     def overran(self, handler: str, kind: str, running_s: float, now: float) -> list[Label]:
         """Record that an unfinished run has exceeded twice the cutoff. Call this at most once per run."""
-        row = self._rows.own(handler, kind) or self._row(handler, kind, now)
+        row = self._rows.own(handler, kind) or self._new_or_shared_row(handler, kind, now)
         row.observed_s = now
         classifier = row.classifier
         changed = classifier.overran(running_s, now, self._cutoffs[classifier.resource])
@@ -181,23 +194,23 @@ class Labels:
         return self._changes(self._rows.keys(), now)
 
     def set_peer_labels(self, rows: Sequence[Label]) -> list[Label]:
-        """Replace the labels that were received from other nodes."""
+        """Replace all labels from other nodes with `rows`, which are labels and not rows of local measurements."""
         peers = {(label.handler, label.kind): label for label in rows[:PEERS_MAX]}
         touched = self._peers.keys() | peers.keys()
         before = {key: (self.lane(*key), self.form(*key)) for key in touched}
         self._peers = peers
         changes = []
         for handler, kind in sorted(touched):
-            reported = (self.lane(handler, kind), self.form(handler, kind))
+            lane_and_form = (self.lane(handler, kind), self.form(handler, kind))
             row = self._rows.find(handler, kind)
             if row is not None:
-                row.reported = reported
-            if reported != before[handler, kind]:
+                row.reported = lane_and_form  # so that `_changes` does not report the same change again
+            if lane_and_form != before[handler, kind]:
                 changes.append(self._label(handler, kind))
         return changes
 
     def resize(self, resource: Resource, slots: int) -> None:
-        """Set the number of slots for a resource, which is an input for choosing its cutoff."""
+        """Set how many tasks of a resource can run concurrently. The choice of its cutoff depends on this."""
         self._slots[resource] = max(2, slots)
 
     # Views.
@@ -217,8 +230,8 @@ class Labels:
             parts.setdefault(handler, []).append(row.classifier.statistics)
         return {handler: _combine(kinds) for handler, kinds in parts.items()}
 
-    def _row(self, handler: str, kind: str, now: float) -> LabelRow:
-        """Return the row that records these runs, creating it if necessary."""
+    def _new_or_shared_row(self, handler: str, kind: str, now: float) -> LabelRow:
+        """Return a row for a kind that has none of its own: a new row if there is room, or else the shared one."""
         declared = self._handlers.get(handler)
         is_async = declared is not None and declared.is_async
         reported = (self.lane(handler, kind), self.form(handler, kind))
@@ -273,12 +286,12 @@ class Labels:
         changes = []
         for handler, kind in keys:
             row = self._rows.find(handler, kind)
-            reported = (self.lane(handler, kind), self.form(handler, kind))
-            if row is None or reported == row.reported:
+            lane_and_form = (self.lane(handler, kind), self.form(handler, kind))
+            if row is None or lane_and_form == row.reported:
                 continue
-            row.reported = reported
+            row.reported = lane_and_form
             changes.append(self._label(handler, kind))
-            lane, form = reported
+            lane, form = lane_and_form
             self._log.note(now, _subject(handler, kind), f"assign to {lane}, {form}", row.classifier.why)
         return changes
 

@@ -31,7 +31,8 @@ _EXPIRED_RETRY = re.compile(r"attempt \d+ expired")  # how a node's error for an
 class TimeLimitExceeded(TaskTimedOut, exceptions.TimeLimitExceeded):
     """Raised by `get()` for a task that exceeded its time limit.
 
-    `except SoftTimeLimitExceeded` catches it, and unlike the exception inside the task, so does `except Exception`.
+    `except SoftTimeLimitExceeded` catches it. So does `except Exception`, which does not catch the exception that is
+    raised inside the task, because that one is a `BaseException`.
     """
 
 
@@ -49,6 +50,7 @@ def note_arguments(error: BaseException) -> None:
 
 def _storable(argument: object) -> Any:
     """Return one argument of an exception in storable form, or its `repr` if it cannot be serialized."""
+    # An argument is serialized in the same way as a task's return value.
     stored = dump_result(StoredResult(SUCCESS, argument), is_json=True)
     try:
         encode_value(stored)

@@ -77,7 +77,8 @@ def _set_up_logging() -> None:
 def _ready_marker(application: str) -> Path:
     """Return the path of the empty file that records `worker_ready`. All workers of a node get the same path."""
     parent = os.getppid()
-    # Field 22 of `stat` is the parent's start time. With the boot ID, it keeps the name unique if the PID is reused.
+    # The parent's start time and the boot ID keep the name unique if the PID is reused. The start time is field 22 of
+    # `stat`, which is the 20th after the command name in parentheses.
     started = Path(f"/proc/{parent}/stat").read_text().rpartition(")")[2].split()[19]
     boot = Path("/proc/sys/kernel/random/boot_id").read_text()
     name = hashlib.sha256(f"{boot} {parent} {started} {application}".encode()).hexdigest()[:32]

@@ -65,7 +65,10 @@ def roll(
 
 
 class RollingRestart:
-    """A rolling restart. `restart(node)` must make the node stop and start again, but need not wait for that."""
+    """A rolling restart.
+
+    The `restart` argument is a function that makes a node stop and start again. It need not wait for that to happen.
+    """
 
     def __init__(self, client: Client, restart: Callable[[NodeView], None], node_s: float) -> None:
         self._client, self._restart, self._node_s = client, restart, node_s

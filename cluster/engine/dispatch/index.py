@@ -8,6 +8,10 @@ The index has a `Subqueue` for each queue and partition, in which a waiting task
 bitmap. Bodies are cached as they are scanned. When the cache is full, they are dropped from the tails of the deepest
 queues, so a short queue never waits for Kafka. Dropped bodies are read again in ranges, shortly before the dispatcher
 needs them.
+
+A task that may already have started elsewhere must be *claimed* in the ledger (the state that Raft replicates) before
+it runs. That applies to a task that was taken back from another node, and to a *suspect*. If a partition's previous
+owner died, the first tasks of each of its queues are suspects, because that owner may have been running them.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
 from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 
-SUSPECTS_MAX = 500  # per queue and partition: the tasks that a dead owner may have been running
+SUSPECTS_MAX = 500  # how many tasks at the head of each subqueue are suspects after an owner died
 READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
 PROTECTED_S = 1.0  # a queue that was served or read this recently keeps its prefetched bodies
 EVICT_TO = 0.9  # of the budget, so that evictions are rare
@@ -42,8 +46,9 @@ class Index:
         waiting: The number of waiting tasks by handler and kind.
         woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies, in the order in which they asked.
-        cache_bytes: The budget of the body cache.
-        cached_bytes: Its current size.
+        cache_bytes: The size limit of the body cache.
+        cached_bytes: The current size of the cache, which is the sum of the subqueues' `cached_bytes`. Every method
+            that changes a subqueue's cache adds the difference here.
     """
 
     def __init__(self, cache_bytes: int) -> None:
@@ -64,7 +69,7 @@ class Index:
         return None if partition is None else partition.subqueues.get(origin.queue)
 
     def subqueues_of(self, queue: QueueId) -> list[Subqueue]:
-        """Return the subqueues of a queue from which tasks may be taken."""
+        """Return the subqueues of a queue, except those in partitions that are being handed over to another node."""
         subqueues = self.queues.get((queue.handler, queue.priority), {}).get(queue, {})
         return [subqueue for assignment, subqueue in subqueues.items() if not self.partitions[assignment].is_leaving]
 
@@ -72,7 +77,7 @@ class Index:
         return sum(subqueue.waiting for subqueue in self.subqueues_of(queue))
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
-        """Return a copy of the unfinished offsets of a handler and tenant digest. "" for either matches all."""
+        """Return a copy of the unfinished offsets of a handler and tenant (its hashed ID). "" matches all."""
         found: dict[PartitionId, BitMap64] = {}
         for subqueue in self.subqueues():
             queue, topic, number, *_ = subqueue.origin
@@ -102,6 +107,7 @@ class Index:
                 subqueue.since_ms, subqueue.record_bytes = since_ms, record_bytes
                 partition.open |= unfinished
                 self._count(subqueue, len(unfinished))
+        # The scan resumes at the checkpoint's position, and the records before it count as already scanned.
         partition.advance(opened.checkpoint.position, opened.checkpoint.finished_bytes + partition.live_bytes())
 
     def close(self, assignment: int) -> None:
@@ -119,18 +125,18 @@ class Index:
         partition = self.partitions.get(scanned.partition.assignment)
         if partition is None:
             return
-        total = 0
+        total_bytes = 0
         for group in scanned.groups:
             subqueue, offsets = self._subqueue(partition, group.queue, now), BitMap64(group.offsets)
-            size, cached_bytes = sum(map(len, group.values)), subqueue.cached_bytes
+            size, bytes_before = sum(map(len, group.values)), subqueue.cached_bytes
             size += len(offsets) * (len(header_of(group.queue)) + KAFKA_RECORD_BYTES)
             subqueue.append(group, offsets, size, partition.first_stored_ms(group.keys, scanned.stored_ms))
             partition.open |= offsets
             partition.changes += 1
-            self.cached_bytes += subqueue.cached_bytes - cached_bytes
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
             self._count(subqueue, len(offsets))
-            total += size
-        partition.advance(scanned.position, total)
+            total_bytes += size
+        partition.advance(scanned.position, total_bytes)
         self.trim_cache(now)
 
     def oldest_variant(self, queue: QueueId) -> QueueId:
@@ -138,7 +144,7 @@ class Index:
 
         Tasks with and without an expiry time form twin queues that differ only in `expires`. Neither has priority.
         """
-        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:
+        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:  # there is no twin
             return queue
         subqueues = (*self.subqueues_of(queue), *self.subqueues_of(queue._replace(expires=not queue.expires)))
         oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
@@ -154,18 +160,18 @@ class Index:
         if ready:
             subqueue = min(ready, key=attrgetter("since_ms"))
             stored_s = now - max(0, wall_ms - subqueue.since_ms) / 1000  # `since_ms` on the monotonic clock
-            cached_bytes = subqueue.cached_bytes
+            bytes_before = subqueue.cached_bytes
             _, offsets, keys, values = subqueue.take(count, bytes_max)
-            self.cached_bytes += subqueue.cached_bytes - cached_bytes
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
             self._count(subqueue, -len(offsets))
             partition = self.partitions[subqueue.origin.assignment]
-            # A task that another node or a dead owner may have started must be claimed in the ledger before it runs.
             to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
+            # Only records below `end`, where the log ended when this node got the partition, can be suspects.
             suspect_below = partition.end if subqueue.suspects > 0 else 0
             records = RawRecords(subqueue.origin, keys, values, offsets, must_claim, suspect_below, stored_s)
         for subqueue in subqueues:
-            # Keep four takes of this size cached. When demand falls, the read-ahead at most halves each time.
+            # Cache enough for four more calls with this `count`. When demand falls, shrink by at most half per call.
             least, greatest = READ_AHEAD
             subqueue.read_ahead = max(least, subqueue.read_ahead // 2, min(4 * count, greatest))
             subqueue.used_s = now
@@ -175,11 +181,11 @@ class Index:
 
     def take_waiting(self, subqueue: Subqueue, offsets: Sequence[int]) -> BitMap64:
         """Take those of these offsets that are waiting, wherever they are in the subqueue, and return them."""
-        cached_bytes = subqueue.cached_bytes
+        bytes_before = subqueue.cached_bytes
         found = subqueue.remove_waiting(BitMap64(offsets))
-        self.cached_bytes += subqueue.cached_bytes - cached_bytes
+        self.cached_bytes += subqueue.cached_bytes - bytes_before
         self._count(subqueue, -len(found))
-        self.woken[subqueue.origin.queue] = None  # bodies next to them may have been dropped
+        self.woken[subqueue.origin.queue] = None  # removing a task also drops the bodies that were cached with it
         return found
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
@@ -210,6 +216,7 @@ class Index:
         subqueue = self.subqueue(origin)
         if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
             subqueue.uncached |= returned
+            # The background pass over long-waiting tasks (`sweep.py`) must look at these offsets again.
             subqueue.swept_below = min(subqueue.swept_below, returned.min())
             self._count(subqueue, len(returned))
             if must_claim:
@@ -219,58 +226,60 @@ class Index:
         """Give back tasks together with their bodies, so that they need not be read again."""
         if (subqueue := self.subqueue(origin)) is not None:
             self.give_back(origin, group.offsets)
-            self._fill(subqueue, among(group, subqueue.uncached), now)
+            self._cache_bodies(subqueue, among(group, subqueue.uncached), now)
 
     def fill(self, subqueue: Subqueue, fetched: Fetched, now: float) -> Vanished | None:
-        """Cache bodies that were read for a subqueue. Other active subqueues keep theirs from the same range.
+        """Cache the bodies from a range of offsets that was read from Kafka for `subqueue`.
 
-        Tasks that Kafka no longer has are removed from the index, and reported as `Vanished`.
+        The range also contains records of other queues. Those are cached too if their subqueues will need them soon.
+        Tasks of `subqueue` that Kafka no longer has are removed from the index and reported as `Vanished`.
         """
         partition = self.partitions.get(subqueue.origin.assignment)
         if partition is None:
             return None
-        first, missing = fetched.request.first, BitMap64()
-        missing.add_range(first, fetched.stop)
+        first, vanished = fetched.request.first, BitMap64()
+        vanished.add_range(first, fetched.stop)  # narrowed below to the expected offsets that Kafka did not return
         for group in fetched.groups:
-            other = partition.subqueues.get(group.queue)
-            if other is subqueue:
-                missing -= BitMap64(group.offsets)
-            if other is not None and (other is subqueue or _wants_range(other, first)):
-                self._fill(other, among(group, other.uncached), now)
-        missing &= subqueue.uncached
-        if missing:
-            self.remove(subqueue.origin, list(missing))
+            target = partition.subqueues.get(group.queue)
+            if target is subqueue:
+                vanished -= BitMap64(group.offsets)
+            if target is not None and (target is subqueue or _wants_range(target, first)):
+                self._cache_bodies(target, among(group, target.uncached), now)
+        vanished &= subqueue.uncached
+        if vanished:
+            self.remove(subqueue.origin, list(vanished))
         self.to_prefetch[subqueue] = None
         self.trim_cache(now)
-        return Vanished(subqueue.origin, len(missing)) if missing else None
+        return Vanished(subqueue.origin, len(vanished)) if vanished else None
 
     def trim_cache(self, now: float) -> None:
         """If the cache exceeds its budget, drop bodies from the tails of the subqueues that have the most."""
         if self.cached_bytes <= self.cache_bytes or now < self._evict_s:
             return
         for subqueue in sorted(self.subqueues(), key=attrgetter("cached_bytes"), reverse=True):
-            excess, cached_bytes = self.cached_bytes - int(EVICT_TO * self.cache_bytes), subqueue.cached_bytes
+            excess, bytes_before = self.cached_bytes - int(EVICT_TO * self.cache_bytes), subqueue.cached_bytes
             if excess <= 0:
                 return
             protected = 2 * PREFETCH_BYTES if now - subqueue.used_s < PROTECTED_S else 0
-            subqueue.evict(min(excess, cached_bytes - protected))
-            self.cached_bytes += subqueue.cached_bytes - cached_bytes
+            subqueue.evict(min(excess, bytes_before - protected))
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
         if self.cached_bytes > self.cache_bytes:
             self._evict_s = now + PROTECTED_S / 10
 
-    def _fill(self, subqueue: Subqueue, group: RecordGroup, now: float) -> None:
+    def _cache_bodies(self, subqueue: Subqueue, group: RecordGroup, now: float) -> None:
         if group.offsets:
-            cached_bytes = subqueue.cached_bytes
+            bytes_before = subqueue.cached_bytes
             subqueue.fill(group, subqueue.stored_ms(group.values[0]))
             subqueue.used_s = now
-            self.cached_bytes += subqueue.cached_bytes - cached_bytes
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
             self.woken[group.queue] = None
 
     def _subqueue(self, partition: Partition, queue: QueueId, now: float) -> Subqueue:
         """Return the queue's subqueue in a partition, creating it if necessary."""
         subqueue = partition.subqueues.get(queue)
         if subqueue is None:
-            # No owner died with running tasks if the handover was graceful, or if all inherited tasks are finished.
+            # There are no suspects if the previous owner handed over gracefully (`is_clean`), or if all records that
+            # existed at the handover (those below `end`) are finished.
             suspects = 0 if partition.is_clean or partition.oldest >= partition.end else SUSPECTS_MAX
             subqueue = partition.subqueues[queue] = Subqueue(
                 RecordOrigin(queue, *partition.id), suspects=suspects, now=now

@@ -35,12 +35,12 @@ from quorate.cluster.values.log.queues import UNREADABLE, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 OFFER_INTERVAL_S = 0.005  # a task that this node can run is offered only after it has waited for one interval
-OFFER_INTERVAL_S_PER_QUEUE = 0.0001
+OFFER_INTERVAL_S_PER_QUEUE = 0.0001  # added to the interval for each queue that has waiting tasks
 OFFERS_PER_HANDLER = 16  # queues offered per handler and priority; further ones take turns
 OFFERS_BYTES_MAX = 32 << 10
 LOAN_TASKS_MAX = 500
 LOAN_BYTES = 64 << 10  # the approximate size limit of one loan
-INLINE_BYTES_MAX = 96 << 10  # larger loans are read from Kafka, so that they do not delay Raft's messages
+INLINE_BYTES_MAX = 96 << 10  # a larger loan would delay Raft's messages, so the borrower reads it from Kafka
 
 
 @dataclass(slots=True)
@@ -61,14 +61,20 @@ class _OpenLoan:
 
 
 class Lender:
-    """The loans that this node has made. `keys` counts the lent records by key."""
+    """Offers this node's waiting tasks, and tracks each loan until its tasks are finished or taken back.
+
+    `receive` only notes which tasks a borrower has finished. `settle` later removes them from the index.
+
+    Attributes:
+        keys: For each key that is currently lent, the number of its records in open loans.
+    """
 
     def __init__(self, index: Index, ledger: Ledger, node: NodeState) -> None:
         self._index, self._ledger, self._node = index, ledger, node
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
         self.keys: Counter[int] = Counter()
-        self._waiting_before: Collection[QueueId] = ()  # the queues that had tasks at the previous `offer`
-        self._offered: set[QueueId] = set()
+        self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
+        self._offered: set[QueueId] = set()  # the queues that the other nodes believe to have tasks
         # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
         self._next_offer_s = self._next_repeat_s = self._next_settle_s = 0.0
         self._has_unoffered = False  # whether a queue has waiting tasks that were not offered yet
@@ -87,23 +93,29 @@ class Lender:
         return (peer, number) in self._loans
 
     def offer(self, now: float, *, may_lend: bool) -> list[Send]:
-        """Announce which queues have waiting tasks, when that has changed and at regular intervals."""
+        """Return the `Offers` to send to the other nodes now, if any.
+
+        The queues are examined at most once per interval. A queue is offered if it also had tasks the previous time, so
+        that this node has the first chance to run them, or immediately if this node cannot run them. A message is sent
+        when the set of offered queues changes, and is repeated every `STATUS_EVERY_S` in case it was lost.
+        """
         if not (may_lend and (self._index.waiting or self._offered)):
-            self._waiting_before, self._has_unoffered = (), False
+            self._previously_waiting, self._has_unoffered = (), False
             return []
         if now < self._next_offer_s:
+            # It is too early. If a new handler or kind has tasks, ask for another call through `next_offer_s`.
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
         peers, is_repeat_due = self._node.peers(), now >= self._next_repeat_s
         waiting = self._queues_to_offer(rotate=is_repeat_due) if peers else {}
-        # A queue that has only just got tasks is left to this node, unless this node cannot run it.
         offers = {
             queue: tasks
             for queue, tasks in waiting.items()
-            if queue in self._waiting_before or not self._node.can_run(queue)
+            if queue in self._previously_waiting or not self._node.can_run(queue)
         }
-        self._waiting_before, self._has_unoffered = waiting, len(offers) < len(waiting)
+        self._previously_waiting = waiting
+        self._has_unoffered = len(offers) < len(waiting)
         self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
@@ -114,7 +126,7 @@ class Lender:
         return [Send(peer, data) for peer in peers]
 
     def lend(self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float) -> Send:
-        """Answer a request with these records, which have been taken from the index."""
+        """Answer `ask` with a loan of `records`, which the caller took from the index. `keys` are their task IDs."""
         if records is None or not keys:
             self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
             return Send(peer, encode_message(Loan(ask.number, remaining=0)))
@@ -125,7 +137,8 @@ class Lender:
         self.keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
             self._offered.discard(ask.queue)
-        values = records.values if sum(map(len, records.values)) <= INLINE_BYTES_MAX else ()
+        is_inline = sum(map(len, records.values)) <= INLINE_BYTES_MAX
+        values = records.values if is_inline else ()  # without values, the borrower reads the records from Kafka
         where = origin.topic, origin.partition, records.offsets
         waited_ms = max(0, round(1000 * (now - records.stored_s)))
         loan = Loan(ask.number, remaining, *where, records.keys, values, records.suspect_below, waited_ms)
@@ -174,10 +187,12 @@ class Lender:
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 
     def _take_back(self, open_loan: _OpenLoan, keys: dict[int, int]) -> None:
+        """Let lent tasks (`keys` by offset) wait here again. They need a claim, as they may have been started."""
         self._index.give_back(open_loan.origin, list(keys), must_claim=True)
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:
+        """Subtract records that are no longer lent from the counts in `self.keys`."""
         for key in keys:
             self.keys[key] -= 1
             if not self.keys[key]:
@@ -191,7 +206,7 @@ class Lender:
         found: dict[QueueId, int] = {}
         # The index groups its queues by handler and priority. `UNREADABLE` has the records that are not tasks.
         groups, bytes_left = self._index.queues, OFFERS_BYTES_MAX
-        for name, group in list(groups.items()):
+        for handler_and_priority, group in list(groups.items()):
             for queue in list(islice(group, OFFERS_PER_HANDLER)):
                 tasks = 0 if queue == UNREADABLE or self._node.is_paused(queue) else self._index.waiting_in(queue)
                 if tasks:
@@ -200,7 +215,7 @@ class Lender:
                 if rotate or not tasks:
                     group[queue] = group.pop(queue)  # move it to the back
             if rotate:
-                groups[name] = groups.pop(name)
+                groups[handler_and_priority] = groups.pop(handler_and_priority)
             if bytes_left < 0:
                 break
         return found

@@ -1,14 +1,20 @@
 """The events that `TaskLife`, the state machine for claimed tasks, receives from the code that performs its I/O.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. A key is *in doubt* if
-its check cannot tell and an operator must decide. The *fast path* runs first attempts of at-least-once tasks without a
-claim. Most events answer an instruction from `instructions.py`, such as `Claim` or `Fail`.
+`TaskLife` returns instructions (`instructions.py`), such as `Claim` or `Fail`, and most events answer one of them.
+The delivery guarantees hold only if each event is sent exactly as its docstring says.
 
-The guarantees depend on each event being sent only as documented. The ledger's answers come with the requested keys, in
-the same order. A ledger call whose outcome is unknown produces no event: it is repeated until it is answered, and its
-keys do not advance in the meantime (`ledger_calls.py`).
+Terms:
+
+- A *key* is a task's integer ID, and a *record* is a Kafka record that contains the task.
+- The *ledger* is the state that Raft replicates. A *session* is a node's membership in it. The node keeps renewing a
+  *lease*, without which it may not run claimed tasks.
+- A *claim* in the ledger gives one session the right to run a key. A *mark* records that the key is finished.
+- A *check* is a handler's function that reports whether an earlier attempt took effect. If it cannot tell, the key is
+  *in doubt* and an operator must decide.
+- The *fast path* (`FastPath`) is another state machine. It runs first attempts of at-least-once tasks without a claim.
+
+In the ledger's answers, `answers` and `owns` have one item for each of `keys`, in the same order. A ledger call whose
+outcome is unknown produces no event. It is repeated until it is answered, and its keys wait (`ledger_calls.py`).
 """
 
 from __future__ import annotations
@@ -24,20 +30,21 @@ from quorate.executor import Answer
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordsArrived:
-    """Dispatched records that are to be claimed."""
+    """The dispatcher has chosen these records to run, and their tasks must be claimed first."""
 
     records: Sequence[Record]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunsAdopted:
-    """Running or queued tasks that move from the fast path to `TaskLife`, without a claim so far.
+    """`TaskLife` takes over these running or queued tasks from the fast path. They have no claim yet.
 
-    Send this event:
+    Send this event in three cases:
 
-    - when such a run ends without success: before `RunsEnded`, after removing all its records from `FastPath`;
-    - when a record that must be claimed arrives for a key that is running without a claim;
-    - with `is_revoked`, for all tasks of a revoked partition that are still running.
+    - A run on the fast path has ended without success. First remove all records of its key from `FastPath`, then send
+      this event, and then `RunsEnded`.
+    - A key is running on the fast path, and another record arrives for it that needs a claim.
+    - This node is losing a partition or loan whose tasks are still running. Set `is_revoked`, and then send `Revoked`.
     """
 
     records: Sequence[Record]
@@ -46,7 +53,10 @@ class RunsAdopted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimAnswered:
-    """The answers to `Claim`. `doubted` are the keys that were refused as HELD because they are in doubt."""
+    """The answers to `Claim`.
+
+    The ledger answers `HELD` both for a key that a session holds and for one in doubt. `doubted` has those in doubt.
+    """
 
     keys: Sequence[int]
     answers: Sequence[ClaimAnswer]
@@ -64,7 +74,10 @@ class MarkAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailAnswered:
-    """The answers to `Fail`. `owns` is true if this session held the claim, which has now ended."""
+    """The answers to `Fail`, which ends the claims of failed attempts.
+
+    For each key, `owns` says whether this session still held the claim, so that the call ended it.
+    """
 
     keys: Sequence[int]
     owns: Sequence[bool]
@@ -72,7 +85,7 @@ class FailAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReleaseAnswered:
-    """The answers to `Release`. `owns` is as in `FailAnswered`."""
+    """The answers to `Release`, which gives up claims whose attempts never started. `owns` is as in `FailAnswered`."""
 
     keys: Sequence[int]
     owns: Sequence[bool]
@@ -107,8 +120,8 @@ class RunsSucceeded:
 class RunsEnded:
     """Runs that did not succeed and have certainly stopped.
 
-    The next attempt may start immediately, so report a timed-out thread only after it has stopped. RETURNED means that
-    the run never started, and CANCELLED that it did.
+    The next attempt may start immediately, so report a timed-out thread only after it has stopped. For a run that was
+    withdrawn, use `Ending.RETURNED` only if it never started, and `Ending.CANCELLED` if it was interrupted.
     """
 
     endings: Sequence[RunEnd]
@@ -116,7 +129,10 @@ class RunsEnded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteAcked:
-    """Kafka has acknowledged a result, or all in-sync replicas have acknowledged a retry or a dead record."""
+    """Kafka has stored the result, the retry or the dead-letter record of each key.
+
+    A retry or dead-letter record counts as stored only when all in-sync replicas have acknowledged it.
+    """
 
     keys: Sequence[int]
 
@@ -125,7 +141,8 @@ class WriteAcked:
 class Revoked:
     """This node's ownership of a partition, or a loan of tasks from another node, has ended.
 
-    None of the tasks from that assignment or loan starts any more. Its runs without a claim come as `RunsAdopted`.
+    No further task from it may start. Those that are running on the fast path are reported first, as `RunsAdopted`.
+    `assignment_id` identifies the loan, or the period in which this node owned the partition.
     """
 
     assignment_id: tuple[Source, int]
@@ -140,7 +157,10 @@ class SessionOpened:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseChanged:
-    """The lease was renewed, or, if `is_held` is false, has only enough time left to kill the running tasks."""
+    """The node has gained or lost its lease.
+
+    `is_held` becomes false shortly before the lease expires, while there is still time to kill the running tasks.
+    """
 
     is_held: bool
 
@@ -152,7 +172,7 @@ class Stopping:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CancelsChanged:
-    """All keys that are being cancelled. The sender itself interrupts their runs.
+    """The set of keys that are being cancelled is now `keys`. The sender, not `TaskLife`, interrupts their runs.
 
     Send this event on every change, before the node acknowledges the cancellation.
     """
@@ -162,9 +182,9 @@ class CancelsChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FastPathBusy:
-    """Whether tasks are in flight on the fast path, each time that changes.
+    """The fast path has become busy (it has tasks in flight) or idle.
 
-    A task that is suspected of killing its node waits until they have ended.
+    A task that is suspected of crashing its node must run alone, so `TaskLife` holds it back while the path is busy.
     """
 
     is_busy: bool

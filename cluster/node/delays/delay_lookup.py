@@ -6,10 +6,10 @@ later lookup reads only the spans with its keys and the records that are new. If
 time, the answer is marked as incomplete, and the next lookup continues the scan. The index is dropped a minute after
 the last lookup, so it costs nothing while idle.
 
-A lookup must skip records that are obsolete. When an operator runs a delayed task early, `early_runs.py` stores a copy
-that is due now, but cannot remove the old record. It instead confirms the old record's *replacement ID*, a string
-derived from that record, in the state that Raft replicates (`KeyService`, or the ledger). A record whose replacement ID
-is confirmed is ignored.
+A lookup must skip records that have been replaced. When an operator runs a delayed task early, `early_runs.py` stores a
+copy that is due now, but Kafka cannot delete the old record. Every delayed record therefore has a *replacement ID*, a
+string derived from its content. Once the copy is stored, that ID is *confirmed* in the *ledger*, the state that Raft
+replicates, so every node can tell that the old record is obsolete.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ from quorate.cluster.values.log.topics import DUE, delay_group, delay_topics
 from quorate.cluster.values.timing import WhenDue
 from quorate.consensus import KeyService
 
-FIND_S = 3.0  # less than a client's timeout for one node
+FIND_S = 3.0  # the time limit of one lookup; less than a client's timeout for one node
 IDLE_TIMEOUT_S = 60.0
-CACHE_KEYS_MAX = 50_000  # more than concurrent lookups can ask for, so that each finds its due times in the cache
-TRACEBACKS_CHARACTERS_MAX = 32 << 20  # in the cache
+CACHE_KEYS_MAX = 50_000  # large enough that concurrent lookups do not evict one another's results
+TRACEBACKS_CHARACTERS_MAX = 32 << 20  # the total length of the cached tracebacks
 
 _log = logging.getLogger(__name__)
 
@@ -61,7 +61,7 @@ class Due(NamedTuple):
 
 
 def is_confirmed(keys: KeyService, value: str) -> bool:
-    """Return whether the local replica of the ledger has `value`, a replacement ID, as confirmed."""
+    """Return whether the replacement ID `value` is confirmed in `keys`, this node's replica of the ledger."""
     binding = keys.binding(value)
     return binding is not None and binding.confirmed
 
@@ -69,7 +69,7 @@ def is_confirmed(keys: KeyService, value: str) -> bool:
 class DelayLookup:
     """Looks up delayed tasks by key. Thread-safe. Only one lookup reads at a time, which bounds the cost.
 
-    `is_confirmed(replacement)` returns whether the record with this replacement ID has been replaced with a copy.
+    `is_confirmed` takes a replacement ID and returns whether it is confirmed, which means that its record is replaced.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class DelayLookup:
         # For each key that a recent scan did not find, when that scan started.
         self._not_found_at: dict[int, float] = {}
         self._waiting_keys: set[int] = set()  # keys of callers that are waiting for the lock
-        self._last_lookup_at = math.inf
+        self._last_lookup_at = math.inf  # infinite while there is nothing for `close_if_idle` to close
 
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
         """Return the due times of those `keys` that are delayed, and whether the search was complete."""
@@ -96,7 +96,8 @@ class DelayLookup:
             return {}, False
         try:
             is_complete = True
-            # No scan is needed for a key that is cached, or that was missed by a scan that started after this call.
+            # While this call waited for the lock, another caller's scan may have searched for its keys too. Each key
+            # is then either cached or known to be absent, and no further scan is needed.
             if not all(self._is_cached(key) or self._not_found_at.get(key, 0.0) >= now for key in keys):
                 wanted, self._waiting_keys = {*keys, *self._waiting_keys}, set()
                 is_complete = self._fill_cache(wanted, deadline)
@@ -158,14 +159,15 @@ class DelayLookup:
         self._last_lookup_at = time.monotonic()
         try:
             consumer = self._consumer = self._consumer or self._new_consumer(deadline)
-            unread = self._unindexed_spans(consumer, deadline)
+            unindexed = self._unindexed_spans(consumer, deadline)
             indexed = self._index.spans(missing)
             # First read the indexed spans that contain the keys, one per partition at a time, and then the new records.
-            for number in range(max(map(len, indexed.values()), default=0)):
-                next_spans = {partition: spans[number] for partition, spans in indexed.items() if number < len(spans)}
+            rounds = max(map(len, indexed.values()), default=0)
+            for turn in range(rounds):
+                next_spans = {partition: spans[turn] for partition, spans in indexed.items() if turn < len(spans)}
                 if not self._read(consumer, next_spans, missing, on_record, deadline):
                     return False
-            return not missing or self._read(consumer, unread, missing, on_record, deadline, self._index.add)
+            return not missing or self._read(consumer, unindexed, missing, on_record, deadline, self._index.add)
         except (KafkaException, Unavailable) as error:
             _log.debug("delays_not_looked_up why=%s", error)
             return False
@@ -223,7 +225,10 @@ class DelayLookup:
         return True
 
     def _cache_due_time(self, key: int, delayed: Delayed) -> bool:
-        """Cache a record's due time and return True, unless it has passed: the task may then have a later record."""
+        """Cache the record's due time if it is in the future, and return whether the search for this key is over.
+
+        The search continues after an overdue record, because the task may have a later record for its next retry.
+        """
         if delayed.due_ms <= time.time() * 1000:
             return False
         due = Due(
@@ -237,6 +242,7 @@ class DelayLookup:
 
 
 def _left_s(deadline: float) -> float:
+    """Return the timeout for a Kafka call: the seconds until `deadline`, but at least 0.1."""
     return max(0.1, deadline - time.monotonic())
 
 

@@ -1,8 +1,10 @@
 """Implements the `NodeState` protocol, through which the dispatcher queries the node's components.
 
-The dispatcher chooses which queued task starts next, on the *flow thread*. A queue is the tasks with the same handler,
-kind, priority and tenant. A task in flight is in one of two state machines: `FastPath` for first runs of at-least-once
-tasks, or `TaskLife` for all others. `KeyService` is this node's access to the ledger, the state that Raft replicates.
+The dispatcher chooses which queued task starts next. It runs on the node's *flow thread*, and groups the tasks into
+*queues* by handler, kind, priority and tenant. It identifies a task by its *key*, an integer ID.
+
+A task is *in flight* from when it is dispatched until it is finished or returned to its queue. During that time it is
+in one of two state machines: `FastPath` for first runs of at-least-once tasks, or `TaskLife` for all others.
 """
 
 from __future__ import annotations
@@ -29,7 +31,16 @@ from quorate.executor.handlers.parameters import misfit
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FlowContext:
-    """The parts of a node that the flow thread works with."""
+    """The parts of a node that the flow thread works with.
+
+    Attributes:
+        keys: This node's access to the ledger, the state that Raft replicates.
+        limits: The limits and rules that operators have set.
+        labels: Knows the *lane* of each handler, a cost class such as `cpu-short`.
+        others: The latest status of the other nodes, and the handlers that they have.
+        cancels: The pending cancellations.
+        orders: The order of tasks that share an order key, and therefore run one at a time.
+    """
 
     settings: NodeSettings
     keys: KeyService
@@ -53,6 +64,7 @@ class LiveNodeState:
 
     @property
     def in_flight(self) -> Container[int]:
+        """The keys in flight. This object serves as the container, so that no set has to be built."""
         return self
 
     @property
@@ -69,9 +81,11 @@ class LiveNodeState:
         ]
 
     def peers(self) -> Collection[str]:
+        """Return the addresses of the nodes that this node is connected to."""
         return self._context.keys.linked()
 
     def is_paused(self, queue: QueueId) -> bool:
+        """Return whether an operator has paused the queue's handler or its lane."""
         rules = self.rules
         if queue.handler in rules.paused:
             return True
@@ -83,17 +97,22 @@ class LiveNodeState:
     def can_run(self, queue: QueueId) -> bool:
         """Return whether this node should run the queue's tasks.
 
-        Arguments that do not fit this node's version of the handler are left to a node whose version they fit. If they
-        fit no version, the tasks run here.
+        The node needs the handler, and normally that is enough. But nodes can have versions of it with different
+        parameters. If some version does not accept the tasks' arguments, `queue.call` describes those arguments. The
+        tasks are then left to a node whose version accepts them, and run here if there is no such node.
         """
         declared = self._handlers.get(queue.handler)
-        if declared is None or queue.call is None or misfit(declared.parameters, *queue.call) is None:
-            return declared is not None
+        if declared is None:
+            return False
+        # `misfit` returns why the arguments do not match the parameters, or None if they match.
+        if queue.call is None or misfit(declared.parameters, *queue.call) is None:
+            return True
         versions = self._context.others.directory().parameters(queue.handler)
-        return all(misfit(parameters, *queue.call) is not None for parameters in versions)
+        fits_another_version = any(misfit(parameters, *queue.call) is None for parameters in versions)
+        return not fits_another_version
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
-        """Return the rename that applies to the queue's handler and the lane of the new handler, or None."""
+        """Return an operator's rename of the queue's handler, paired with the new handler's lane, or None."""
         rules = self.rules
         if queue.handler not in rules.renames or queue.handler in rules.paused:
             return None

@@ -1,8 +1,12 @@
 """One thread of a multithreaded worker process. It runs tasks, and other threads can interrupt it to stop a task.
 
-`PyThreadState_SetAsyncExc` raises an exception in another thread at its next bytecode, which may be just after the
-handler has returned. A thread is therefore interrupted only while `is_interruptible` is set, under the lock, and once
-per task. `_block_interrupts` withdraws a pending exception, and `run` catches one that arrives just before that.
+An *interrupt* is the exception `TimeLimitExceeded` or `TaskCancelled`, raised in this thread by another thread through
+`PyThreadState_SetAsyncExc`. It arrives at the next bytecode, which may be just after the handler has returned.
+Three rules keep a late interrupt from hitting the reporting code or the next task:
+
+1. An interrupt is sent at most once per task, under the lock, and only while `is_interruptible` is set.
+2. When the handler has ended, `_block_interrupts` clears that flag and withdraws an interrupt that has not arrived yet.
+3. `run` catches an interrupt that arrives between the handler's end and `_block_interrupts`.
 """
 
 from __future__ import annotations
@@ -27,20 +31,25 @@ from quorate.executor.worker_process.traced_call import traced
 
 
 class TaskThread:
-    """A thread that runs `work`, and calls `watch_timeouts` whenever it starts a task with a timeout.
+    """A thread and the state of its current task.
+
+    `work` is the thread's main loop, which `threads_form.py` supplies. It calls `run` for each task, and `park` while
+    there is none. The thread calls `watch_timeouts` whenever it starts a task that has a timeout.
 
     Callers of `assign` and `interrupt` must hold the lock of `inbox`.
 
     Attributes:
         row: The thread's row in the *slot table*, the shared memory from which the node sees what is running.
         number: The number by which the node identifies the current task.
-        task: The current `Task` as a list.
+        task: The fields of the current `Task`, as a list that is indexed with `HANDLER`, `KIND` and so on.
         call: Its handler's function and options, once they have been looked up.
+        capture: Collects what the current task prints.
+        deadline_s: When the current task times out, on the monotonic clock.
         is_brief: Whether the current task is expected to cost less than a thread switch.
         is_interruptible: Whether the handler is running and can be interrupted.
-        interrupted: The exception for a timeout or cancellation that the current task received, if any.
-        interrupted_s: When the task received it.
-        is_abandoned: Whether the task ignored its interrupt, so that another thread took over the slot.
+        interrupted: The interrupt that was requested for the current task, or None.
+        interrupted_s: When it was requested.
+        is_abandoned: Whether the task ignored its interrupt, so that another thread has replaced this one.
     """
 
     def __init__(
@@ -68,7 +77,7 @@ class TaskThread:
         self._is_alone = False
         self._started_count = 0  # `TaskInbox.started_count` when the current task was assigned
         self._sample: Sample | None = None
-        self._wakeup = threading.Lock()  # held while there is nothing to do
+        self._wakeup = threading.Lock()  # used as a semaphore: `park` acquires it, and `wake` releases it
         self._wakeup.acquire()
         self._thread = threading.Thread(target=work, args=(self,), name=f"task-{row}", daemon=True)
 
@@ -113,7 +122,7 @@ class TaskThread:
             if self.is_interruptible and self.interrupted is not None:
                 withdraw_interrupt()
             self.is_interruptible = False
-            self._table.starts[self.row] = 0.0
+            self._table.starts[self.row] = 0.0  # no start time means that no task is running in this row
             self._leases.leave(self.row)
 
     def run(self, number: int, task: list[Any], meter: Meter) -> None:
@@ -142,11 +151,12 @@ class TaskThread:
         if error is None:
             results.succeed(number, task, value, self._sample, output)
         else:
+            # `INTERRUPTED` is `INTERRUPTS` plus the error with which an interrupted Java or C handler ends.
             interrupted_by = self.interrupted if isinstance(error, INTERRUPTED) else None
             results.fail(number, task, self.call, error, interrupted_by, self._sample, output)
 
     def _call(self, number: int, task: list[Any], meter: Meter) -> Any:
-        """Look up the handler, set its deadline, call it and return its value. Measure the run if it is due."""
+        """Look up the handler, set its deadline, call it and return its value. Only some runs are measured."""
         services = self._services
         self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
         context = TaskContext(number, task, services.side.reports, lambda: self.interrupted is not None)
@@ -172,6 +182,7 @@ class TaskThread:
             if is_measured:
                 # The measurement is exact if no other task ran in the process at any point.
                 is_exact = self._is_alone and self._inbox.started_count == self._started_count
+                # The process's side thread measures how long threads wait for the GIL (`probe_s`).
                 self._sample = meter.end(io_s=context.io_s, probe_s=services.side.probe_s, exact=is_exact)
                 call.pace.learn(self._sample, time.monotonic())
             context.end()
