@@ -7,7 +7,8 @@ carries its submit time, which is compared with its start time on the same clock
 under the same load (`bench.workloads.bare_kafka`).
 
 An open loop makes each submit call when it is due, regardless of earlier responses. The `start_` figures count from the
-actual call, and the `due_` figures from the time at which it was due.
+actual call, and the `due_` figures from the time at which it was due. A figure's name also gives the percentile, the
+unit, the rate and, for more than one node, the cluster size: `start_p50_ms_200_3_nodes`.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from bench.workloads.bare_kafka import round_trips_s
 from quorate.cluster.client.client import Client
 
 RATES = (200, 1_000)
-THREADS = 16  # at 1,000 tasks per second, a submit can take this many ms before it delays another
+THREADS = 16  # at 1,000 tasks per second, each thread then has 16 ms for a submit before its next one is due
 WARM_UP_TASKS = 300
 WARM_UP_PER_S = 150
 STARTED_WITHIN_S = 60.0
@@ -36,7 +37,7 @@ POLL_INTERVAL_S = 0.05
 # Targets as multiples of Kafka's own latency in the same run, by rate and by figure suffix ("" is one node).
 P50_TARGETS = {(200, ""): 1.5, (1_000, ""): 3.0, (200, "_3_nodes"): 2.0, (1_000, "_3_nodes"): 4.0}
 
-Values = defaultdict[str, list[float]]
+Values = defaultdict[str, list[float]]  # each figure's values, one per run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,7 @@ from typing import Any
 
 from bench.harness.callers import percentile
 
-END_WITHIN_S = 60.0
+END_WITHIN_S = 60.0  # how long to wait for each thread, beyond the planned duration of the load
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,8 @@
 """The client for asyncio. It has the same methods as `Client`, which documents them in full.
 
 The client has two parts. The *conversation* holds the protocol logic, and describes each call as *steps*: a generator
-that yields requests and pauses. The *transport* does the I/O. `_run` connects the two. A *key* is a task's integer ID,
-which the client reserves from the cluster before it sends the task.
+in which each step is either a request or a pause. The *transport* does the I/O. `_run` connects the two. A *key* is a
+task's integer ID, which the client reserves from the cluster before it sends the task.
 """
 
 from __future__ import annotations
@@ -398,7 +398,7 @@ class AsyncClient:
         )
 
     async def overtaken(self) -> OvertakenPage:
-        """List possible double effects. See `Client.overtaken`."""
+        """List the runs that were reported after their task had been claimed again. See `Client.overtaken`."""
         return await self._run(self._conversation.ask("Overtaken", self._timeout_s))
 
     async def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:

@@ -113,10 +113,12 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
     handler = keywords.pop("handler", "") if handler is None else handler
     if isinstance(handler, str):
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
+        # `meant_option` recognizes a keyword that resembles an option, such as Celery's `countdown`.
         unsure = tuple(name for name in keywords if meant_option(name))
         return call_task(handler, args, keywords, unsure=unsure, **options)
     _, name, parameters, _ = _declared(handler)
-    # Refuse a keyword that the function does not take and that was evidently meant as a task option.
+    # Refuse a keyword that the function does not take and that was evidently meant as a task option. The options
+    # in `NOT_SUBMIT_KEYWORDS` are exempt, because version 0.1 passed keywords with those names to the handler.
     for one in keywords:
         if one in OPTIONS - NOT_SUBMIT_KEYWORDS and not takes_by_name(parameters, one):
             raise Refused(
@@ -135,7 +137,7 @@ def call_task(
     unsure: tuple[str, ...] = (),
     **fields: Any,
 ) -> NewTask:
-    """Build a task from both positional and keyword arguments.
+    """Build the task that calls `handler(*args, **kwargs)`.
 
     `unsure` lists the keyword arguments that look like misspelled task options; the node refuses them unless the
     handler has such parameters. `fields` are further fields of `NewTask`.

@@ -6,6 +6,9 @@ def test_an_order_is_confirmed_by_mail(quorate_client):  # or: with in_memory() 
     assert [str(task) for task in quorate_client.submitted] == ["send_mail('order 7')"]
     quorate_client.run_all()
 ```
+
+The cluster's `runs` methods return generators of steps, so that both clients can share them. `drive` performs those
+steps in the calling thread, and `drive_awaited` in an event loop.
 """
 
 from __future__ import annotations

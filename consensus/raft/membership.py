@@ -1,14 +1,16 @@
-"""Tracks the membership in the log and validates changes to it.
+"""Tracks which nodes are members of the Raft group, and validates changes to that membership.
 
-The last change in the log applies, whether or not it is committed. Each change lists all members before and after, so
-the log needs no other source. Truncating a change restores the previous membership.
+A change is an entry in the Raft log that lists all members before and after it. The last change in the log applies,
+whether or not it is committed. If the log is truncated and loses a change, the previous membership applies again.
 
-Changes happen one at a time. A leader appends one only after it has applied the previous change and an entry of its own
-term (A7). Raft's proof for single-node changes needs this for quorums to overlap.
+Two rules make changes safe, and `refusal` enforces both:
 
-A group that has changed and changed back looks the same as before. A change is therefore accepted only if its proposer
-had applied the previous one, and a proposer abandons its change when it applies another (see `group_commit.py`). A
-stale change can thus never undo a later one.
+1. Changes happen one at a time. A leader appends a change only after it has applied the previous change and an entry of
+   its own term (A7). Raft's proof for single-node changes needs this for quorums to overlap.
+2. A delayed proposal must not undo a later change. Suppose that a proposal to add a node is delayed, and that the node
+   is meanwhile added and removed again. The members are then the same as before, so comparing them cannot show that the
+   proposal is stale. The leader therefore accepts a change only if the proposing node had applied the previous one. In
+   turn, a node abandons its own proposal when it applies another change (see `group_commit.py`).
 
 IDs such as A7 refer to docs/develop/consensus.md.
 """
@@ -20,12 +22,13 @@ from dataclasses import dataclass
 from quorate.consensus.ledger.commands import Opcode, decode_entry
 
 MEMBERSHIP = b"\x02"  # the first byte of a log entry that changes the membership
-CATCH_UP_ENTRIES_MAX = 1_000  # a node is added once it lags by no more, so it delays commits by milliseconds at most
+# A node is added only when it lacks at most this many entries, so that it delays commits by milliseconds at most.
+CATCH_UP_ENTRIES_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class GroupRecord:
-    """The members from the log entry at `index` on."""
+    """The membership that takes effect with the log entry at `index`."""
 
     index: int
     members: tuple[str, ...]
@@ -33,7 +36,14 @@ class GroupRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupChange:
-    """A decoded membership command."""
+    """A decoded membership command.
+
+    Attributes:
+        proposer: A random number that identifies the proposing process.
+        seq: The proposal's sequence number. Together with `proposer`, it identifies a proposal that is sent again.
+        before: The members that the proposer expects the group to have.
+        after: The members after the change.
+    """
 
     proposer: int
     seq: int
@@ -74,10 +84,10 @@ def refusal(
         group: The current members.
         change_in_log: Whether the log has an earlier change that has not been applied yet.
         own_term_applied: Whether the leader has applied an entry of its own term.
-        known: Whether this same proposal has already been applied.
+        known: Whether a proposal with the same `proposer` and `seq` has already been applied.
         proposer_lags: Whether the proposing node had not applied the previous change.
         leader: The leader's address.
-        missing_entries: The lag of each connected non-member, or `None` where it is unknown.
+        missing_entries: How many log entries each connected non-member lacks, or `None` where that is unknown.
     """
     added, removed = set(change.after) - set(change.before), set(change.before) - set(change.after)
     if known:

@@ -4,8 +4,15 @@ A *replica* is one Raft node with its copy of the *ledger*, the replicated state
 with a deadline and a callback. The node's *session*, a lease that the ledger grants, must be open before its calls can
 take effect.
 
-Callers put calls into a queue, and the thread passes them to the replica and runs its ticks. Each call ends by its
-deadline. If the thread dies from an error, `on_failure` is called, all calls end, and later calls are refused.
+The Raft algorithm comes from the pysyncobj library, whose node object is `replica.raft.library`. A *tick* is one
+iteration of its event loop, and `_step` runs one.
+
+Callers put calls into a queue, and the thread passes them to the replica before each tick. Each call ends by its
+deadline. If the thread dies from an error, `on_failure` is called, all calls end, and later calls are refused. Error
+messages refer to all of this as the node's *key service*.
+
+During a rolling upgrade, an older member may not support a newer command. A call with such a command is held back until
+every member has reported its version, so that the replica can either accept or refuse it.
 """
 
 from __future__ import annotations
@@ -47,6 +54,9 @@ class RaftThread:
 
     Any thread may read `ledger`, though separate reads may see different states. Other threads may read only simple
     values from `replica`.
+
+    `wakeups` wakes the threads whose calls have ended. It does so one after another, so that they do not all compete
+    with this thread for the GIL.
     """
 
     def __init__(
@@ -73,8 +83,8 @@ class RaftThread:
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
         self._awaiting_versions: deque[Call] = deque()  # calls that wait until every member has reported its version
         self._messages = MessageQueue()
-        self._woken = False
-        self._end_reason = ""  # the reason, once the thread has ended
+        self._woken = False  # whether `_wake` was called since the current step began
+        self._end_reason = ""  # why calls are refused; empty until the thread ends
         self._stopping = threading.Event()
         self._successor: str | None = None  # the target of a leadership transfer in progress
         storage = open_storage(
@@ -88,7 +98,7 @@ class RaftThread:
         try:
             self._links = SocketLinks(node, cluster=cluster, tls=tls, bind=bind)
         except BaseException:
-            storage.journal._destroy()
+            storage.journal._destroy()  # despite its name, this only flushes and closes the journal
             raise
         self._background = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
         try:
@@ -111,6 +121,7 @@ class RaftThread:
             raise
         for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, repair)
+        # Before the thread waits for messages, wake the callers whose calls have ended.
         self.replica.raft.before_wait = lambda wait_s: wakeups.before_wait(wait_s, time.monotonic())
         # A joining node knows no members yet, so it dials the given peers.
         if not self.replica.raft.library.members:
@@ -142,7 +153,7 @@ class RaftThread:
         else:
             self._calls.put((call, call_id))
             if self._end_reason:  # the thread may have drained the queue for the last time before this call was added
-                self._refuse_waiting()
+                self._refuse_queued_calls()
                 return
             self._wake()
 
@@ -178,7 +189,7 @@ class RaftThread:
     def _run(self) -> None:
         """Run ticks until stopped. Then transfer leadership, end all calls and close the replica."""
         replica = self.replica
-        self._wakeups.adopt()
+        self._wakeups.adopt()  # registers this thread as the one that drives the wakeups
         try:
             while not self._stopping.is_set():
                 if (successor := self._successor) is not None and replica.raft.library.is_leader():
@@ -207,12 +218,12 @@ class RaftThread:
             call, call_id = self._calls.get_nowait()
             if call_id is not None:
                 self.replica.repeat(call_id, call)
-            elif call.opcode:  # set only for commands that an older member may not support
+            elif call.opcode:  # `opcode` is 0 unless an older member may not support the command
                 self._awaiting_versions.append(call)
             else:
                 self.replica.add(call)
         if self._awaiting_versions:
-            wait_s = self._release_awaiting(wait_s)
+            wait_s = self._pass_on_held_calls(wait_s)
         for peer, data in self._messages.take():
             self._links.send_message(peer, data)
         self.replica.step(0.0 if self._messages or not self._calls.empty() else wait_s)
@@ -222,8 +233,11 @@ class RaftThread:
             else:
                 self.has_session.clear()
 
-    def _release_awaiting(self, wait_s: float) -> float:
-        """Pass on the calls that can be decided or have expired, in order. Return how long the thread may wait."""
+    def _pass_on_held_calls(self, wait_s: float) -> float:
+        """Pass to the replica, in order, the calls that no longer wait for versions or whose deadline has passed.
+
+        Return `wait_s`, shortened so that the thread wakes by the deadline of each call that is still held.
+        """
         now = time.monotonic()
         for _ in range(len(self._awaiting_versions)):
             call = self._awaiting_versions.popleft()
@@ -234,16 +248,18 @@ class RaftThread:
                 self.replica.add(call)
         return wait_s
 
-    def _refuse_waiting(self) -> None:
+    def _refuse_queued_calls(self) -> None:
         with contextlib.suppress(queue.Empty):
             while True:
-                self._calls.get_nowait()[0].fail(Refused(self._end_reason))
+                call, _ = self._calls.get_nowait()
+                call.fail(Refused(self._end_reason))
 
     def _end_calls(self) -> None:
+        """End every call that is queued, held back or in flight, and wake its caller."""
         how = "stopped" if self.failure is None else f"stopped because of an error: {self.failure}"
         reason = f"the key service of {self.node} has {how}"
         self._end_reason = reason
-        self._refuse_waiting()
+        self._refuse_queued_calls()
         while self._awaiting_versions:
             self._awaiting_versions.popleft().fail(Refused(reason))
         self.replica.calls.end_all(reason)

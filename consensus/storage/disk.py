@@ -3,8 +3,8 @@
 All of `storage/` reads and writes through `Disk`, so that the simulation can lose unflushed data, tear a write, fill
 the disk or make it fail. `DirectoryDisk` uses plain writes, `fdatasync`, `rename`, and `fsync` of the directory.
 
-Only a lack of space or of file descriptors may be retried (`DiskFull`). After any other error, such as `EIO`, the state
-of the file is unknown (`DiskFailed`).
+Only a lack of space or of file descriptors may be retried. Callers recognize those errors with `is_full`, and raise
+`DiskFull`. After any other write error, such as `EIO`, the state of the file is unknown, and `DiskFailed` is raised.
 """
 
 from __future__ import annotations

@@ -113,7 +113,7 @@ class SocketLinks:
         self._wakeup_writer, self._wakeup_reader = socket.socketpair()
         self._wakeup_writer.setblocking(False)
         self._wakeup_reader.setblocking(False)
-        self._is_woken = self._is_closed = self._was_paused = False
+        self._is_woken = self._is_closed = self._skipped_idle_check = False
         self._selector = selectors.DefaultSelector()
         self._selector.register(self._wakeup_reader, selectors.EVENT_READ)
         self._writer = FrameWriter()
@@ -146,11 +146,14 @@ class SocketLinks:
             self._drop_link(link, f"{error.strerror or error}")
             return False
         if link.stream.unsent_bytes:
-            link.watch(self._selector)
+            link.watch(self._selector)  # have the selector report when the rest can be written
         return taken
 
     def send_message(self, peer: str, data: bytes) -> None:
-        """Send an application message. Drop it if the link is missing or congested, or the peer is too old."""
+        """Send a message of the application, as opposed to one of Raft.
+
+        It is dropped if the link is missing or congested, or if the peer's version is too old.
+        """
         link = self._links.get(peer)
         if link and link.protocol >= MESSAGES_PROTOCOL and link.stream.unsent_bytes < MESSAGE_BACKLOG_BYTES:
             self.send(peer, {"type": "message", "data": data})
@@ -267,7 +270,7 @@ class SocketLinks:
             self._drop_link(older, "")
         self._links[peer] = connection
         connection.received_at = self._now
-        connection.reader.body_bytes_max = FRAME_BYTES_MAX
+        connection.reader.body_bytes_max = FRAME_BYTES_MAX  # the limit was lower until the peer had identified itself
         connection.watch(self._selector)
         self._events.append(Connected(peer))
         self._read_frames(connection)
@@ -286,10 +289,12 @@ class SocketLinks:
 
     def _run_timers(self, now: float) -> None:
         """Close idle links, run the timers of the handshakes and dials, and check for renewed certificates."""
-        was_paused = now - self._timers_ran_at > PAUSE_S and not self._was_paused
-        self._was_paused = was_paused  # skip the idle check only once, since pending data is read before the next one
+        # After this thread was paused, peers only seem idle, so skip the idle check. Never skip it twice in a row,
+        # because the pending data is read before the next check.
+        skip_idle_check = now - self._timers_ran_at > PAUSE_S and not self._skipped_idle_check
+        self._skipped_idle_check = skip_idle_check
         self._timers_ran_at, self._timers_due_at = now, now + TIMERS_EVERY_S
-        if not was_paused:
+        if not skip_idle_check:
             for link in list(self._links.values()):
                 if link.received_at is not None and now - link.received_at >= IDLE_S:
                     self._drop_link(link, f"nothing was received for {IDLE_S:g} s")

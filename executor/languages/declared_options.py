@@ -43,8 +43,10 @@ def read_options(options: Mapping[str, object]) -> Handler:
 def _check_terms(name: str, options: Mapping[str, object]) -> CheckTerms:
     is_fencing = options.get("is_fencing") is True
     settle_s = _seconds(options, "settle_s")
-    if settle_s is None or is_fencing:
-        settle_s = 0.0 if is_fencing else SETTLE_S
+    if is_fencing:
+        settle_s = 0.0
+    elif settle_s is None:
+        settle_s = SETTLE_S
     require_settle(f"the check of handler {name!r}", is_fencing=is_fencing, settle_s=settle_s)
     return CheckTerms(
         when=parse_check_when(name, _text(options, "check_when") or "recovery"),

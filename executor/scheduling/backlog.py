@@ -9,6 +9,8 @@ Each queue belongs to a *pool*, a group of equivalent workers (*runners*). Withi
 both the pool and the lane. When the label changes, the whole queue moves. A queue is *unknown* until enough runs have
 been measured.
 
+A pool's `Form` says how its runners work: one task at a time in a process, or many in threads or an event loop.
+
 The backlog also enforces pauses, concurrency limits and rate limits. When it is a queue's turn but its handler may not
 start a task, the queue is *blocked*: it is set aside, and costs nothing until it is unblocked.
 
@@ -39,10 +41,12 @@ from quorate.executor.pools.pool import Pool, Pools
 from quorate.executor.pools.runner_load import Batch
 from quorate.executor.task import Form, Lane, Limits, Task
 
-DEATHS_BEFORE_ISOLATION = 2  # after this many deaths a task runs alone, so that it cannot take other tasks down again
+# After this many attempts that may have crashed a worker, a task runs alone, so that it cannot take others down again.
+DEATHS_BEFORE_ISOLATION = 2
 QUEUE_IDLE_S = 60.0  # empty queues are dropped after this time, because users can create any number of kinds
 
-_BUCKET_KEY = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
+# Returns `(task.handler, task.kind, task.level)` for a task, where `level` is its priority.
+_handler_kind_and_level = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
 
 
 class Backlog:
@@ -54,9 +58,9 @@ class Backlog:
         lane_running: The number of running tasks in each lane. A `Form.PROCESS` runner runs one task at a time, so a
             batch there counts as one.
         lane_means: The mean run time of the tasks that recently arrived in each lane.
-        loads: How many worker slots the sent tasks occupy, where the value `SLOT` stands for one slot. Admission
-            control reads it. Each batch is added under four keys: its handler, `(handler, kind)`, `(lane,)` and, if it
-            is short, its pool.
+        loads: How many worker slots the sent tasks occupy, for admission control. A short task can occupy a fraction
+            of a slot, so the values are scaled integers in which `SLOT` is one whole slot. There is a total for each
+            handler name, each `(handler, kind)` and each `(lane,)`. Each pool has a total of its short tasks only.
         needs_runners: Set when an unused pool receives a queue, so that the scheduler starts the pool's runners.
         unproven: Handlers whose newly deployed version may still be rolled back. They are treated as unknown, so only
             a few tasks run at a time.
@@ -85,7 +89,7 @@ class Backlog:
     def offer(self, tasks: Sequence[Task], now: float) -> None:
         """Queue new tasks, grouped by handler, kind and priority level."""
         buckets: dict[tuple[str, str, int], list[Task]] = {}
-        for bucket_key, task in zip(map(_BUCKET_KEY, tasks), tasks, strict=True):
+        for bucket_key, task in zip(map(_handler_kind_and_level, tasks), tasks, strict=True):
             bucket = buckets.get(bucket_key)
             if bucket is None:
                 buckets[bucket_key] = [task]
@@ -93,9 +97,10 @@ class Backlog:
                 bucket.append(task)
         for (handler, kind, level), bucket in buckets.items():
             queue = self._queue(handler, kind, alone=False, now=now)
-            if not queue.form.is_single or queue.batching is not None:
-                # These tasks would share a process or a call, so isolate those that may have crashed a worker. A lost
-                # attempt is one without a reported outcome. It counts as a death, because it may have killed its node.
+            shares_process = not queue.form.is_single
+            if shares_process or queue.batching is not None:
+                # A task that crashes its worker would take down the others in its process or call, so isolate the
+                # suspects. A lost attempt, one that never reported an outcome, may have been such a crash.
                 isolate_at = DEATHS_BEFORE_ISOLATION if queue.batching is None else 1
                 isolated = [task for task in bucket if lost_attempts(task) >= isolate_at]
                 if isolated:
@@ -110,7 +115,7 @@ class Backlog:
         self._count_arrivals(queue, len(tasks))
 
     def _count_arrivals(self, queue: HandlerQueue, tasks: int) -> None:
-        """Add new tasks to the pool's estimate of incoming work and to the lane's mean run time."""
+        """Add a number of new tasks to the pool's estimate of incoming work and to the lane's mean run time."""
         mean_s = self._labels.mean_s(queue.handler, queue.kind)
         work_s = tasks * (MEAN_UNKNOWN_S if mean_s is None else mean_s)
         self._pool_of[queue].arrivals.add(work_s, is_long=queue.lane.is_long)
@@ -136,8 +141,8 @@ class Backlog:
         Tasks from `Executor.submit`, which have a negative `seq`, stay because no other executor can run them.
         """
         position = count()
-        # A batch handler's next call must not wait for more tasks again, or other handlers could take the free slot
-        # during every wait.
+        # The tasks of a batch handler have already waited for their batch to fill, so let its next call start without
+        # gathering. Otherwise the wait would start over after each trim, and other handlers would take the free slot.
         queue.has_waited = queue.batching is not None
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
@@ -163,16 +168,20 @@ class Backlog:
     def next_startable(self, lane: LaneQueue, now: float, *, unknown: bool, probe: bool = False) -> QueueKey | None:
         """Return the lane's heap entry for the next queue that may start a task. Block the queues ahead of it.
 
-        `unknown` chooses between the unknown and the known queues. `probe` skips queues that have running tasks. It is
-        set when an unknown task is to start in a slot that is reserved for short tasks.
+        Args:
+            lane: The lane to search.
+            now: The current time.
+            unknown: Search the unknown queues instead of the known ones.
+            probe: Skip queues that have running tasks. An unknown task may turn out to be long, so the caller sets this
+                when the task is to run in a slot that is reserved for short tasks.
         """
         while True:
             key = lane.best(unknown=unknown, is_eligible=self._has_nothing_running if probe else None)
             if key is None:
                 return None
-            queue = key[QUEUE]
+            queue = key[QUEUE]  # a heap entry is a tuple, and `QUEUE` is the index of its queue
             usage = self.usage_by_handler[queue.handler]
-            if usage.free(queue) <= 0:
+            if usage.free(queue) <= 0:  # the handler is paused or at a limit, or the queue is gathering
                 usage.has_blocked_queue = True
                 lane.block(queue)
                 continue
@@ -204,15 +213,15 @@ class Backlog:
         return limits.lanes.get(lane, UNLIMITED) - self.lane_running[lane]
 
     def batch_sent(self, batch: Batch, tasks: int) -> None:
-        """Count `tasks` tasks of a batch that was just sent as running."""
+        """Count the tasks of a batch that was just sent as running. `tasks` is their number."""
         queue = batch.queue
         self.usage_by_handler[queue.handler].began(queue, batch.form, tasks)
         self.lane_running[batch.lane] += 1 if batch.form is Form.PROCESS else tasks
-        if batch.is_call:  # the rest of a batch handler's queue may now be too short for a full batch
+        if batch.is_call:  # a call of a batch handler, whose remaining tasks may be too few to fill the next call
             queue.gather(batch.sent_s)
 
     def tasks_ended(self, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
-        """Record that `tasks` tasks of a batch have ended. `is_over` means that they were its last."""
+        """Record that some tasks of a batch have ended. `tasks` is their number; `is_over` means that none remain."""
         usage = self.usage_by_handler[batch.queue.handler]
         usage.ended(batch.queue, batch.form, tasks, is_over=is_over)
         if batch.form is not Form.PROCESS:
@@ -225,15 +234,19 @@ class Backlog:
     def update_loads(self, pool: Pool, batch: Batch) -> None:
         """Recompute a batch's share of `loads`.
 
-        Call this when the batch is sent, when it turns out to be long, when some of its tasks end, and when `is_lent`
-        changes. That flag means that its task is waiting for other tasks, and does not need its slot meanwhile.
+        Call this when the batch is sent, when it turns out to be long, when some of its tasks end, and when it lends or
+        takes back its slot. A batch lends its slot (`is_lent`) while its task is waiting for other tasks.
         """
         is_short = not (batch.is_long or batch.is_unknown or batch.is_lent)
-        # In a short batch, each of the `left` unfinished tasks takes a fraction of a slot. Any other batch, including a
-        # call of a batch handler, takes a whole slot until its last task ends.
-        load = batch.left * batch.task_load if is_short and not batch.is_call else min(batch.left, 1) * SLOT
+        unfinished_tasks = batch.left
+        # Short tasks each take a fraction of a slot. Any other batch, including a call of a batch handler, takes a
+        # whole slot until its last task ends.
+        shares_slot = is_short and not batch.is_call
+        load = unfinished_tasks * batch.task_load if shares_slot else min(unfinished_tasks, 1) * SLOT
         pool_load = load if is_short else 0
-        change, queue, loads = load - batch.load, batch.queue, self.loads
+        # The batch remembers what it last added to the totals, so only the difference is applied.
+        change = load - batch.load
+        queue, loads = batch.queue, self.loads
         for key, delta in (
             (queue.handler, change),
             ((queue.handler, queue.kind), change),
@@ -303,11 +316,17 @@ class Backlog:
             self._lane(queue).set_unknown(queue, is_unknown=False, now=now)
 
     def find(self, handler: str, kind: str) -> HandlerQueue | None:
-        """Return the regular (not isolated) queue that takes tasks of this kind. Several kinds may share a queue."""
+        """Return the regular (not isolated) queue for tasks that were submitted with this kind, if it exists.
+
+        Several kinds may share a queue, so `Labels.queue_kind` first maps the task's kind to that of its queue.
+        """
         return self._queues.get((handler, self._labels.queue_kind(handler, kind), False))
 
     def locate(self, handler: str, kind: str) -> tuple[HandlerQueue | None, Pool | None]:
-        """Return the queue with exactly this kind and its pool, if they exist. Any thread may call this."""
+        """Return a regular queue and its pool, if they exist. Any thread may call this.
+
+        Unlike `find`, this does not map `kind`, which must already be the kind of the queue.
+        """
         queue = self._queues.get((handler, kind, False))
         return queue, None if queue is None else self._pool_of.get(queue)
 
@@ -350,6 +369,7 @@ class Backlog:
     def forget_idle(self, now: float) -> None:
         """Drop queues that have been idle for `QUEUE_IDLE_S`, and the `HandlerUse` of handlers without queues."""
         for key, queue in list(self._queues.items()):
+            # Keep a queue that `trim` has marked with `has_waited`, because a new queue would start gathering again.
             if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S and not queue.has_waited:
                 usage = self.usage_by_handler[queue.handler]
                 # Drop nothing while the token bucket is empty: a new one would be full, and exceed the rate limit.
@@ -392,7 +412,10 @@ class Backlog:
             self._batch_handler_queues[queue] = None
 
     def _activate(self, pool: Pool) -> None:
-        """Mark a pool as in use, so that the scheduler starts its runners."""
+        """Mark a pool as in use, so that the scheduler starts its runners.
+
+        A pool with `is_wanted` keeps at least one runner. It needs more than that only while `is_used` is also set.
+        """
         if not pool.is_used:
             pool.is_wanted = pool.is_used = self.needs_runners = True
 

@@ -11,6 +11,9 @@ Such a caller asks a `Capacity` object how many more tasks of a handler could st
 Tasks are classified into four *lanes*: CPU-bound or I/O-bound, and short or long. `Labels` learns the lane from
 measured runs. Until there are enough of those, the tasks are *unknown*.
 
+A *load* is the share of worker slots that running tasks occupy. A *batch handler* takes many tasks in one call. A rate
+limit is a token bucket, from which each start takes one token.
+
 Any thread may call `profile`, which changes nothing and only looks up single values that change slowly. The other
 methods run in the executor's main loop.
 """
@@ -42,7 +45,7 @@ class CapacityView:
     """Describes the scheduler to callers that keep the backlog outside the executor.
 
     Attributes:
-        expected: Number of tasks that wait outside the executor, as last reported by the caller.
+        expected: Number of tasks that wait outside the executor, by handler and kind, as last reported by the caller.
         revision: Incremented by the scheduler whenever handlers, labels or limits change.
     """
 
@@ -50,7 +53,7 @@ class CapacityView:
         self.expected: Mapping[HandlerKind, int] = {}
         self.revision = 0
         self._labels, self._handlers, self._backlog = labels, handlers, backlog
-        self._surplus_since_s: dict[HandlerQueue, float] = {}
+        self._surplus_since_s: dict[HandlerQueue, float] = {}  # since when each queue has exceeded its room
 
     def profile(self, handler: str, kind: str) -> Profile:
         """Return how tasks of this handler and kind are scheduled."""
@@ -64,8 +67,8 @@ class CapacityView:
         if declared is None or pool is None:
             return Profile(handler_kind, None, Lane.CPU_SHORT, is_blocked=True)
         lane = labels.lane(handler, kind) if queue is None else queue.lane
-        # Collect the concurrency limits that apply. Each is paired with the key in `Snapshot.loads` that holds the
-        # current use of that limit: the handler's name, `(lane,)` or `(handler, kind)`.
+        # Collect the concurrency limits that apply, each with the key under which `Snapshot.loads` counts its use. That
+        # key is the name for a handler, a tuple of one element for a lane, and `(handler, kind)` for a queue.
         concurrency_limits: list[tuple[Hashable, int]] = []
         if declared.max_running is not None:
             concurrency_limits.append((handler, declared.max_running))
@@ -107,12 +110,11 @@ class CapacityView:
             elif queue.is_gathering:  # a batch handler's tasks that wait for their batch to fill
                 gathering[handler_kind] = queue.queued
             else:
-                # Count a batch handler's queue as whole batches. Otherwise the caller would keep filling up the last
-                # batch although no slot is free, and the queue would never run empty.
+                # Round a batch handler's queue up to whole batches. A partial last batch would look like room even when
+                # no slot is free, so the caller would keep adding tasks and the queue would never run empty.
                 padding = -queue.queued % queue.batching.size
                 queued.append((handler_kind, queue.queued + padding))
-        # A rate limit is a token bucket, and each start takes one token. `Capacity` looks `HORIZON_S` ahead, so include
-        # the tokens that arrive by then.
+        # `Capacity` admits tasks that can start within `HORIZON_S`, so include the tokens that arrive by then.
         tokens = {}
         for name, rate in backlog.rates.items():
             if (usage := backlog.usage_by_handler.get(name)) is not None:
@@ -126,9 +128,10 @@ class CapacityView:
             usage = self._backlog.usage_by_handler.get(name)
             if usage is not None and usage.is_refilling:
                 token_s = (1 - usage.tokens % 1) / rate  # time until the next whole token
-                # A task is admitted `HORIZON_S` before its token arrives. If that moment has passed, wait for the
-                # token.
-                wait_s = min(wait_s, token_s - HORIZON_S if token_s > HORIZON_S else token_s)
+                # The token matters twice: `HORIZON_S` before it arrives, a task can be admitted, and when it arrives,
+                # that task can start. Wait for the first of these moments that is still ahead.
+                next_change_s = token_s - HORIZON_S if token_s > HORIZON_S else token_s
+                wait_s = min(wait_s, next_change_s)
         return max(wait_s, TOKEN_WAIT_S_MIN)
 
     def update_outside_backlogs(self) -> None:
@@ -151,8 +154,10 @@ class CapacityView:
     def take_surplus(self, now: float, checks: Collection[str]) -> list[Task]:
         """Withdraw tasks from queues that have had more tasks than room for `SURPLUS_S`. The oldest tasks stay.
 
-        `checks` names the handlers that only verify a task's effect. Their queues are never trimmed.
+        `checks` names the handlers that find out whether another task's side effect has happened. Their queues are
+        never trimmed, and neither are those that are waiting for a batch to fill.
         """
+        # Rebuild this mapping on each call, so that a queue without a surplus loses its entry.
         previous_since_s, self._surplus_since_s = self._surplus_since_s, {}
         queues = [queue for queue in self._backlog.waiting() if queue.handler not in checks and not queue.is_gathering]
         if not queues:
@@ -162,18 +167,20 @@ class CapacityView:
         surplus: list[Task] = []
         for queue in queues:
             if queue.alone:
-                # Keep isolated tasks unless they cannot start at all, as during a pause. They run in a different pool
-                # than their profile names, so the caller would see room for them and offer them again immediately.
+                # Keep isolated tasks unless they cannot start at all, as during a pause. Their profile describes the
+                # handler's usual pool, not the one that runs them. If they were withdrawn, the caller would see room in
+                # the usual pool and offer them again immediately.
                 room = 0 if self.profile(queue.handler, queue.kind).is_blocked else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
                 capacity.reserve(queue.handler, queue.kind, min(room, queue.queued))
-            tolerance = 1 if queue.lane.is_long or queue.is_unknown else SURPLUS_FACTOR
-            if queue.queued <= room * tolerance:
+            tasks_max = room if queue.lane.is_long or queue.is_unknown else room * SURPLUS_FACTOR
+            if queue.queued <= tasks_max:
                 continue
-            since_s = self._surplus_since_s[queue] = previous_since_s.get(queue, now)
-            _, queued_s, _ = queue.head(now, math.inf)  # when its next task was queued
-            if now - max(since_s, queued_s) >= SURPLUS_S:  # a queue that moves quickly keeps its tasks
+            too_long_since_s = self._surplus_since_s[queue] = previous_since_s.get(queue, now)
+            _, next_task_queued_s, _ = queue.head(now, age_s=math.inf)
+            # The next task must also have waited for `SURPLUS_S`, so that a queue that moves quickly keeps its tasks.
+            if now - max(too_long_since_s, next_task_queued_s) >= SURPLUS_S:
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
 
@@ -187,10 +194,12 @@ class CapacityView:
         pools: dict[Hashable, PoolState] = {}
         for pool in self._backlog.pools.values():
             state = pools[pool] = _pool_state(pool)
+            # Count a working local pool at its full size, as if all its runners had started.
             if state.slots and not pool.source.is_remote:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)
-        # Leave out the loads that are keyed by pool, which are those of running short tasks.
+        # Ignore the running short tasks. Their load is the one that is stored under the pool as its key.
         loads = {key: load for key, load in snapshot.loads.items() if key not in pools}
+        # Assume that at least one token is available, unless the rate is 0.
         rates = self._backlog.rates
         tokens = {name: max(count, int(rates[name] > 0)) for name, count in snapshot.tokens.items()}
         return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), tokens=tokens, gathering={})
@@ -206,11 +215,13 @@ def _pool_state(pool: Pool) -> PoolState:
         else:
             leaving_slots += runner.busy
     slots = pool.slots + pool.spares  # spares are extra slots, added while long tasks occupy those of short ones
+    # A pool that is still starting its first runner reports its full size.
     is_starting = not ready_slots and not pool.source.is_remote and pool.failed_starts < FAILED_STARTS_MAX
-    if not is_starting:
-        # A pool that is starting reports its full size. Any other reports only the slots that have a runner, minus the
-        # `lent` ones, whose tasks are waiting for other tasks.
-        slots = max(0, min(slots, ready_slots + leaving_slots - pool.lent)) if ready_slots else 0
+    if ready_slots:
+        # Count only the slots that have a runner. Leave out the `lent` ones, whose tasks are waiting for other tasks.
+        slots = max(0, min(slots, ready_slots + leaving_slots - pool.lent))
+    elif not is_starting:
+        slots = 0  # no runner is ready, and none is expected soon
     return PoolState(
         slots=slots,
         long_slots=pool.long_slots,

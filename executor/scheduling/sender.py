@@ -38,8 +38,8 @@ class Sender:
     """Takes batches from the backlog, numbers their tasks, and appends the instructions to `out`.
 
     Attributes:
-        uses_admission: The caller offers tasks by `Capacity`, so each queued long task has been promised a slot. Short
-            tasks then do not overtake it.
+        uses_admission: Whether the executor's caller offers only as many tasks as can start (admission control). Each
+            queued long task has then been promised a slot, so short tasks do not overtake it.
     """
 
     def __init__(self, labels: Labels, backlog: Backlog, tally: RunTally, out: list[Instruction]) -> None:
@@ -80,7 +80,10 @@ class Sender:
         return self._best_short(pool, now) or long
 
     def _needs_free_slot(self, pool: Pool, now: float) -> bool:
-        """Return whether the next task cannot be sent ahead. It would starve if brief batches kept every slot busy."""
+        """Return whether the next task is long or unknown, and so can start only in a free slot.
+
+        Sending brief batches ahead would then keep every slot busy, and starve that task.
+        """
         key = self._next(pool, now)
         return key is not None and (key[QUEUE].lane.is_long or key[QUEUE].is_unknown)
 
@@ -123,6 +126,9 @@ class Sender:
         lane = pool.lanes[queue.lane]
         is_long, is_unknown = queue.lane.is_long, queue.is_unknown
         mean_s = self._labels.mean_s(queue.handler, queue.kind)
+        usage = self._backlog.usage_by_handler[queue.handler]
+
+        # Choose the size of the batch. `batch_tasks` is the number of tasks that make up about 2 ms of work.
         tasks_max = 1
         if not (is_long or is_unknown):
             tasks_max = self._labels.batch_tasks(queue.handler, queue.kind)
@@ -133,13 +139,11 @@ class Sender:
             tasks_max = min(tasks_max, max(share, tasks_min, 1))
             if pool.form is not Form.PROCESS:
                 # Here each task counts against the concurrency limits. In a `PROCESS` runner, a batch counts once.
-                free = min(
-                    self._backlog.usage_by_handler[queue.handler].free(queue), self._backlog.lane_free(queue.lane)
-                )
+                free = min(usage.free(queue), self._backlog.lane_free(queue.lane))
                 tasks_max = max(1, min(tasks_max, free))
-        use = self._backlog.usage_by_handler[queue.handler]
-        if use.rate is not None:  # each task needs a token of the rate limit
-            tasks_max = max(1, min(tasks_max, int(use.tokens)))
+        if usage.rate is not None:  # each task needs a token of the rate limit
+            tasks_max = max(1, min(tasks_max, int(usage.tokens)))
+
         tasks, queued_s = lane.take(queue, tasks_max, now)
         estimate_s = len(tasks) * (ESTIMATE_UNKNOWN_S if mean_s is None else mean_s)
         batch = Batch(
@@ -154,11 +158,13 @@ class Sender:
             is_brief=is_brief,
             task_load=short_load(mean_s),
         )
+
+        # Count the batch as running, and send it.
         self._last_task_number += len(tasks)
         pool.occupy(runner, batch)
         self._backlog.batch_sent(batch, len(tasks))
         self._backlog.update_loads(pool, batch)
-        stored_s = tasks[0].stored_s
+        stored_s = tasks[0].stored_s  # when the task was stored, from which its wait is measured; 0 if unknown
         self._tally.sent(queue.handler, len(tasks), now - stored_s if stored_s else None)
         lane.charge(queue.handler, estimate_s)
         self._out.append(Send(runner=runner.number, first=batch.first, tasks=tasks))

@@ -7,8 +7,9 @@ its worker dies. That corresponds to the at-most-once guarantee, and lost tasks 
 `acks_late` a task is at-least-once. So is a task that can ask for a retry (`bind`, `autoretry_for`), because
 at-most-once allows only one attempt.
 
-The failing run itself asks for a retry, with Celery's delays (`retry_rules.py`). The handler's retry policy covers only
-the failures that the task's code cannot handle: a time limit and the death of its worker.
+Ordinary retries are not configured here: a run that fails requests its own retry, with the delay that Celery would use
+(see `retry_rules.py`). The handler's retry policy covers only the failures that the task's code cannot handle: a time
+limit and the death of its worker.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
 from quorate.executor.retries import ATTEMPTS_MAX
 
 CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
-CAP_S = 600.0  # the longest delay before a retry after a time limit
+RETRY_DELAY_MAX_S = 600.0  # the longest delay before a retry after a time limit
 RATE_UNITS_S = {"s": 1, "m": 60, "h": 3600}
-HIGH_FROM, LOW_TO = 7, 2  # thresholds for priorities from 0 to 9, ordered as in RabbitMQ
+HIGH_PRIORITY_MIN, LOW_PRIORITY_MAX = 7, 2  # on Celery's scale from 0 to 9, where 9 is the highest, as in RabbitMQ
 QUEUE_WARNING = "queue= is ignored: a task runs on any node whose --handlers option names its module"
 
 
@@ -88,7 +89,8 @@ def starts_per_s(rate_limit: str | float | None) -> float | None:
     """Convert a rate such as 5, "5/s", "10/m" or "100/h". None means no limit. Raises `Refused`."""
     count, _, unit = str(rate_limit or 0).partition("/")
     try:
-        return float(count) / RATE_UNITS_S[unit or "s"] or None
+        per_s = float(count) / RATE_UNITS_S[unit or "s"]
+        return per_s or None
     except (ValueError, KeyError):
         raise Refused(f'rate_limit={rate_limit!r} is invalid; give a rate such as "5/s", "10/m" or "100/h"') from None
 
@@ -100,7 +102,7 @@ def _retries_on_worker_loss(task: TaskOptions, setting: Callable[[str], Any]) ->
 
 def _retry_policy(task: TaskOptions, *, has_soft_limit: bool, retries_on_worker_loss: bool) -> Retry:
     """Return a policy that retries only after a time limit or a worker's death, if the options ask for that."""
-    on: dict[Any, Retry | None] = {}  # exceptions to the rule of one attempt, by error class
+    on: dict[Any, Retry | None] = {}  # the errors that are retried, each with its own policy
     own_limit = task.retry_kwargs.get("max_retries")
     limit = task.max_retries if own_limit is None else own_limit
     attempts = ATTEMPTS_MAX if limit is None else min(int(limit) + 1, ATTEMPTS_MAX)
@@ -108,8 +110,8 @@ def _retry_policy(task: TaskOptions, *, has_soft_limit: bool, retries_on_worker_
     if has_soft_limit and any(
         issubclass(TimeLimitExceeded, error_type) or error_type is Exception for error_type in task.autoretry_for
     ):
-        base_s = min(float(task.default_retry_delay), CAP_S)
-        on[TaskTimedOut] = Retry(max_attempts=attempts, base_s=base_s, cap_s=CAP_S)
+        base_s = min(float(task.default_retry_delay), RETRY_DELAY_MAX_S)
+        on[TaskTimedOut] = Retry(max_attempts=attempts, base_s=base_s, cap_s=RETRY_DELAY_MAX_S)
     if retries_on_worker_loss:
         on[TaskDied] = Retry(max_attempts=3)
     return Retry(max_attempts=1, on=on)
@@ -122,7 +124,7 @@ def priority_name(priority: object) -> str:
     if isinstance(priority, str) and not priority.isdecimal():
         return priority
     number = int(priority)  # type: ignore[call-overload]
-    return "high" if number >= HIGH_FROM else "low" if number <= LOW_TO else "normal"
+    return "high" if number >= HIGH_PRIORITY_MIN else "low" if number <= LOW_PRIORITY_MAX else "normal"
 
 
 def mentions_retry(function: Callable[..., Any]) -> bool:

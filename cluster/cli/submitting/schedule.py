@@ -27,7 +27,7 @@ from quorate.cluster.values.views import ScheduleView
 from quorate.executor import Guarantee, decode_arguments
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of the schedule.", show_default=False)]
-# The explanation of each reason for which firings are skipped
+# The text that `show` prints for each reason why firings were skipped.
 SKIPPED = {
     "misfire": "the cluster could not fire them in time",
     "overlap": "the previous run had not finished",
@@ -125,8 +125,8 @@ def add_schedule(
     if json_output:
         print_json({"name": name, "is_new": is_new, "next": _next(views[0]) if views else None})
         return
-    coming = f", next at {_next(views[0])}" if views else ""
-    echo(f"{name} is scheduled{coming}" if is_new else f"{name} already exists{coming}")
+    suffix = f", next at {_next(views[0])}" if views else ""
+    echo(f"{name} is scheduled{suffix}" if is_new else f"{name} already exists{suffix}")
 
 
 @schedule.command("list")

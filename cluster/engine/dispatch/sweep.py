@@ -16,6 +16,10 @@ the unfinished ones, the sweep *copies forward*: it writes the unfinished record
 removes each original from the index once all replicas have its copy. An original and its copy are two records with one
 key, like a repeated submit, so it does not matter if the original is running, or if a crash leaves both.
 
+Both a `Partition` and a `Subqueue` keep the offsets of their unfinished tasks in a bitmap named `open`. A partition's
+`position` is the offset up to which the node has read it. A subqueue's `origin` identifies its queue and partition. The
+counters call long-waiting tasks *parked*.
+
 This module does no I/O. `plan` chooses the offsets, `next_range` says which to read, and `visit` evaluates the records.
 """
 
@@ -51,8 +55,10 @@ RANGE_OFFSETS_MAX = 2000
 COPY_AFTER = ((16 << 20, 10.0), (1 << 20, 300.0))
 COPIES_IN_FLIGHT_MAX = 5000
 
-# What to do with a record. Any other action is an `Outcome`, with which the task is discarded.
-_REMOVE, _RENAME, _KEEP = "executed", "renamed", ""
+# The actions for a record. An action can also be an `Outcome`, with which the task is then discarded.
+_REMOVE = "executed"  # the task has already finished, so remove it from the index
+_RENAME = "renamed"  # rewrite the record with the handler's new name
+_KEEP = ""  # the task must still run, so leave its record in place or copy it forward
 
 
 @dataclass(slots=True)
@@ -67,7 +73,8 @@ class _Pass:
 class Sweep:
     """Plans and evaluates sweeps.
 
-    `is_busy(key)` says whether the task is in progress on this node, or was passed to another node to run.
+    `is_busy(key)` says whether the task is in progress on this node, or was passed to another node to run. `ordering`
+    holds the tasks that must run in order and are waiting for a predecessor. They wait there, not in their subqueue.
 
     Attributes:
         copies_in_flight: Records whose `Copy` is in progress. The caller subtracts those that Kafka has acknowledged.
@@ -113,8 +120,8 @@ class Sweep:
                 and not partition.is_leaving
                 and not self.copies_in_flight
             ):
-                # Visit the tasks to copy forward, and the unseen tasks of each subqueue that needs a sweep. `open` has
-                # the unfinished offsets, and earlier sweeps have seen those below `swept_below`.
+                # Visit the tasks to copy forward, and the unseen tasks of each subqueue that needs a sweep. Earlier
+                # sweeps have seen the offsets below `swept_below`, and `swept_s` is the time of the latest sweep.
                 offsets, copy_below = BitMap64(), self._copy_below(partition, now)
                 if copy_below:
                     offsets = partition.open.copy()
@@ -148,17 +155,23 @@ class Sweep:
         current = self._passes.get(assignment)
         if current is None or assignment not in self._index.partitions or current.partition.is_leaving:
             return []
-        wanted, out = BitMap64(), list[Instruction]()
+        out: list[Instruction] = []
+        wanted = BitMap64()  # the offsets in the fetched range that are due for a visit and still unfinished
         wanted.add_range(fetched.request.first, fetched.stop)
         wanted &= current.offsets & current.partition.open
         current.offsets -= wanted
         for group in fetched.groups:
             subqueue = current.partition.subqueues.get(group.queue)
-            if subqueue is not None and (chosen := among(group, wanted & subqueue.open)).offsets:
-                wanted -= BitMap64(chosen.offsets)
-                out += self._visit_subqueue(subqueue, chosen, current.copy_below, wall_ms)
+            if subqueue is None:
+                continue
+            wanted_records = among(group, wanted & subqueue.open)
+            if wanted_records.offsets:
+                wanted -= BitMap64(wanted_records.offsets)
+                out += self._visit_subqueue(subqueue, wanted_records, current.copy_below, wall_ms)
+        if not wanted:
+            return out
         # Offsets that are still wanted were not in the answer, so Kafka no longer has their records.
-        for subqueue in list(current.partition.subqueues.values()) if wanted else ():
+        for subqueue in list(current.partition.subqueues.values()):
             if missing := wanted & subqueue.open:
                 self._index.remove(subqueue.origin, list(missing))
                 self._ordering.remove(subqueue.origin, missing)
@@ -171,9 +184,9 @@ class Sweep:
         It covers all tasks that have been read, not only the old ones, so that they keep their order.
         """
         assignment = partition.id.assignment
-        position, since_s = self._earlier_positions.get(assignment, (0, now))
-        # All tasks that were known at the earlier position have finished, so start measuring again.
-        if partition.oldest >= position:
+        earlier_position, since_s = self._earlier_positions.get(assignment, (0, now))
+        # If even the oldest unfinished task was read after `since_s`, no task is known to be old. Start timing again.
+        if partition.oldest >= earlier_position:
             self._earlier_positions[assignment] = partition.position, now
             return 0
         _, shortest_wait_s = COPY_AFTER[0]
@@ -189,23 +202,32 @@ class Sweep:
     def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
         """Return whether to sweep a subqueue now. This resets `swept_below` if all its tasks must be seen again."""
         queue = subqueue.origin.queue
-        # Tasks that must run in order wait for their predecessors outside the subqueue, so count them separately.
-        ordered, ordered_since_ms = self._ordering.waiting_in(subqueue.origin)
+        ordered, ordered_since_ms = self._ordering.waiting_in(subqueue.origin)  # those that wait for a predecessor
         if not (waiting := subqueue.waiting + ordered):
             return False
+        since_last_sweep_s = now - subqueue.swept_s
+
+        # All tasks of a renamed handler must be rewritten, however young they are.
         if self._node.rename(queue) is not None:
             subqueue.swept_below = 0
-            return now - subqueue.swept_s >= STALE_MS / 1000
-        if wall_ms - (ordered_since_ms or subqueue.since_ms) < STALE_MS and not self._node.is_paused(queue):
+            return since_last_sweep_s >= STALE_MS / 1000
+
+        waited_ms = wall_ms - (ordered_since_ms or subqueue.since_ms)
+        if waited_ms < STALE_MS and not self._node.is_paused(queue):
             return False
-        # The previous owner of the partition died, and may have finished some of these tasks.
+
+        # Examine all tasks again, at intervals, if some may have ended while they waited. They may have expired, been
+        # cancelled, or been finished by the partition's previous owner. `suspects` is positive if that owner died, and
+        # `partition.end` is where the log ended when this node took over.
         is_inherited = subqueue.suspects > 0 and subqueue.swept_below < partition.end
         # A cancellation reaches the ledger some time after its request, so a sweep soon after it may have missed it.
         may_be_cancelled = subqueue.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
         may_have_ended = queue.expires or is_inherited or may_be_cancelled
-        if may_have_ended and now - subqueue.swept_s >= STALE_MS / 1000 + SWEEP_INTERVAL_S_PER_TASK * waiting:
+        if may_have_ended and since_last_sweep_s >= STALE_MS / 1000 + SWEEP_INTERVAL_S_PER_TASK * waiting:
             subqueue.swept_below = 0
             return True
+
+        # For a purge, each task needs to be examined only once, so sweep only if some are still unseen.
         may_be_purged = not self._rules.is_plain(queue.handler)
         return may_be_purged and subqueue.swept_below <= subqueue.open.max()
 
@@ -219,38 +241,57 @@ class Sweep:
         executed = {
             key for key, is_executed in zip(valid_keys, self._ledger.executed(valid_keys), strict=True) if is_executed
         }
+        # These keys are claimed by a live node, which may be this one, or are waiting for an operator's decision.
         blocked = blocked_keys(claims.values(), self._ledger, own_is_free=False)
-        by_action: dict[str, list[int]] = {}
-        for at, key in enumerate(keys):
-            action = _REMOVE if key in executed else _KEEP
-            if key and action == _KEEP and not (key in blocked or self._is_busy(key)):
-                action = self._action_for(subqueue, group.values[at], claims.get(key), wall_ms)
-            if action != _KEEP or group.offsets[at] < copy_below:
-                by_action.setdefault(action, []).append(at)
+        by_action: dict[str, list[int]] = {}  # positions in `group`; `_KEEP` lists only the records to copy forward
+        for position, key in enumerate(keys):
+            if key in executed:
+                action = _REMOVE
+            elif not key or key in blocked or self._is_busy(key):
+                action = _KEEP
+            else:
+                action = self._action_for(subqueue, group.values[position], claims.get(key), wall_ms)
+            if action != _KEEP or group.offsets[position] < copy_below:
+                by_action.setdefault(action, []).append(position)
         out: list[Instruction] = []
         for action, positions in by_action.items():
-            chosen = select(group, positions)
-            if action != _KEEP:  # first return to the subqueue any that wait for a predecessor
-                self._index.give_back(subqueue.origin, list(self._ordering.remove(subqueue.origin, chosen.offsets)))
+            records = select(group, positions)
+            if action == _KEEP:
+                out.append(self._copy_forward(subqueue, records))
+                self.copied_busy.update(filter(self._is_busy, (keys[position] for position in positions)))
+                continue
+            # These records are about to go, so move any that wait for a predecessor back into the subqueue first.
+            ordered_offsets = self._ordering.remove(subqueue.origin, records.offsets)
+            self._index.give_back(subqueue.origin, list(ordered_offsets))
             if action == _REMOVE:
-                self._index.remove(subqueue.origin, chosen.offsets)
+                self._index.remove(subqueue.origin, records.offsets)
             elif action == _RENAME:
-                out += self._rename(subqueue, chosen, claims)
-            elif action != _KEEP:  # discard the tasks, with `action` as their outcome
-                _, offsets, raw_keys, values = among(chosen, self._index.take_waiting(subqueue, chosen.offsets))
-                out += [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), action)] if offsets else []
-                self.counters["parked_cancelled"] += len(offsets)
-            else:  # copy the tasks forward
-                values = [header_of(group.queue) + value for value in chosen.values]
-                out.append(Copy(subqueue.origin, chosen.offsets, chosen.keys, values, subqueue.origin.partition))
-                partition = self._index.partitions[subqueue.origin.assignment]
-                partition.copied_ms |= dict.fromkeys(chosen.keys, subqueue.stored_ms(chosen.values[0]))
-                self.copied_busy.update(filter(self._is_busy, (keys[at] for at in positions)))
-                self.counters["copied_forward"] += len(values)
-                self.copies_in_flight += len(values)
-        if subqueue.open and (oldest := subqueue.open.min()) in group.offsets:  # older tasks may just have been removed
+                out += self._rename(subqueue, records, claims)
+            else:
+                out += self._discard(subqueue, records, outcome=action)
+        # The oldest tasks may just have been removed. If the oldest remaining one was read, take the subqueue's age
+        # (`since_ms`) from it.
+        if subqueue.open and (oldest := subqueue.open.min()) in group.offsets:
             subqueue.since_ms = subqueue.stored_ms(group.values[group.offsets.index(oldest)])
         return out
+
+    def _copy_forward(self, subqueue: Subqueue, group: RecordGroup) -> Copy:
+        """Return the instruction that copies these records to the end of their partition."""
+        origin = subqueue.origin
+        values = [header_of(group.queue) + value for value in group.values]
+        # Remember when the originals were stored, so that the tasks keep their age when the copies are read.
+        partition = self._index.partitions[origin.assignment]
+        partition.copied_ms |= dict.fromkeys(group.keys, subqueue.stored_ms(group.values[0]))
+        self.counters["copied_forward"] += len(values)
+        self.copies_in_flight += len(values)
+        return Copy(origin, group.offsets, group.keys, values, origin.partition)
+
+    def _discard(self, subqueue: Subqueue, group: RecordGroup, outcome: str) -> list[Discard]:
+        """Take those of these tasks that are still waiting, and return the instruction that discards them."""
+        taken_offsets = self._index.take_waiting(subqueue, group.offsets)
+        _, offsets, raw_keys, values = among(group, taken_offsets)
+        self.counters["parked_cancelled"] += len(offsets)
+        return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
 
     def _action_for(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, `_RENAME` or `_KEEP`."""
@@ -261,8 +302,8 @@ class Sweep:
             return _KEEP
         if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms):
             return Outcome.CANCELLED
-        # Only a task that never started is discarded as expired. After a claim or a failed attempt (`after`), expiry
-        # is a failure, which is recorded under a claim when the task is dispatched.
+        # Discard an expired task only if it never started: it has no claim, and no failed attempt (`after` is 0). For
+        # any other task, expiry counts as a failure, which is recorded when the task is dispatched.
         if 0 < envelope.expires_ms <= wall_ms and claim is None and not envelope.after:
             return Outcome.EXPIRED
         return _KEEP if self._node.rename(queue) is None else _RENAME
@@ -289,7 +330,8 @@ def _may_have_run(claim: Claim | None) -> bool:
     """Return whether an attempt may have started, given the key's latest claim."""
     if claim is None:
         return False
-    # A released claim did not run, but an earlier attempt may have. Either that attempt was lost and no operator has
-    # ruled out that it ran, or it failed (`after` is the number of the failed attempt).
+    # A claim is released if its attempt never started. Even then, an earlier attempt may have run: one that failed
+    # (`after` is its number), or one that was lost (`disturbed`), unless an operator has confirmed that it had no
+    # effect (`resolved`).
     has_lost_attempt = claim.disturbed and not claim.resolved
     return claim.state is not ClaimState.RELEASED or has_lost_attempt or claim.after > 0

@@ -89,7 +89,9 @@ class _Call:
     """One ledger call."""
 
     call_type: CallType
-    items: Sequence[Any]  # keys, or (key, attempt) pairs; for a claim, that is the last failed attempt or 0
+    # Keys for `OPERATIONS_WITHOUT_ATTEMPT`, and otherwise (key, attempt number) pairs. A claim gives the number of
+    # the task's last failed attempt, or 0 if none has failed.
+    items: Sequence[Any]
 
     def keys(self) -> Sequence[int]:
         return self.items if self.call_type.operation in OPERATIONS_WITHOUT_ATTEMPT else [key for key, _ in self.items]
@@ -113,7 +115,8 @@ class LedgerCalls:
         self._due: dict[CallType, float] = {}  # the earliest time of the next call of each type
         self._answered: deque[tuple[_Call, Future[Any]]] = deque()  # filled by any thread
         self._to_repeat: list[tuple[float, _Call, str]] = []  # when to repeat which call, and its ID
-        self._unawaited_due = 0.0  # the earliest next call for `_UNCLAIMED_SUCCESSES`, unless `is_awaited`
+        # While `is_awaited` is false, a call for `_UNCLAIMED_SUCCESSES` must also wait until this time.
+        self._unawaited_due = 0.0
         self.is_awaited = True
         self.repeats = 0
 
@@ -201,7 +204,9 @@ class LedgerCalls:
     def _due_at(self, call_type: CallType, now: float) -> float:
         """Return when the next call of this type may be sent."""
         due = self._due.get(call_type, now)
-        return due if self.is_awaited or call_type != _UNCLAIMED_SUCCESSES else max(due, self._unawaited_due)
+        if not self.is_awaited and call_type == _UNCLAIMED_SUCCESSES:
+            return max(due, self._unawaited_due)
+        return due
 
     def _may_send(self, call_type: CallType) -> bool:
         return self._in_flight.get(call_type, 0) < CALLS_IN_FLIGHT_MAX
@@ -234,6 +239,7 @@ class LedgerCalls:
             self._on_answer()
 
     def _event(self, call: _Call, answers: Any) -> Event:
+        """Return the event for an answered call. `owns` says for each key whether this node held the claim."""
         keys = call.keys()
         operation = call.call_type.operation
         match operation:

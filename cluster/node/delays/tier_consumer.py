@@ -1,11 +1,15 @@
-"""The Kafka consumer of the delay tiers. It reads assigned partitions and commits without joining its group.
+"""The Kafka consumer that reads delayed tasks.
 
-Kafka refuses such commits while the group has members, as it does until the last node of an earlier version has left.
-Kafka also expires the offsets of a group without members. So each offset is committed until Kafka confirms it, and
-again periodically.
+Delayed tasks wait in *delay tiers*: Kafka topics in which every record waits equally long. The `Delayer` thread reads
+them through this consumer, and passes the tasks on when they are due.
 
-A delay tier is a Kafka topic in which every record waits equally long. `Delayer` is the thread that releases delayed
-tasks when they are due.
+Quorate assigns the partitions itself, so the consumer commits offsets to a consumer group without joining it. This has
+two consequences:
+
+- Kafka refuses such a commit while the group has members. That happens during an upgrade, because nodes of an earlier
+  version do join the group. Each commit is therefore repeated until Kafka confirms it.
+- Kafka expires the offsets of a group without members. All offsets are therefore *renewed* (committed again)
+  periodically.
 """
 
 from __future__ import annotations
@@ -26,19 +30,20 @@ from quorate.cluster.values.log.topics import delay_group, delay_topics
 
 FETCH_RECORDS_MAX = 1000
 KAFKA_TIMEOUT_S = 1.0
-REFRESH_EVERY_S = 60.0  # an operator may add partitions
+REFRESH_EVERY_S = 60.0  # how often partitions are counted, since an operator may add partitions
 RETRY_S = 0.5
 COMMIT_TIMEOUT_S = 10.0  # after this, a commit counts as lost
 RENEW_EVERY_S = 600.0
 WARN_EVERY_S = 60.0
 OFFSETS_UNKNOWN = "Failed to fetch committed offset"  # the client library has no error code for this
 PROPERTIES = {
-    "auto.offset.reset": "earliest",  # `TruncationDetector` detects a truncated log
-    # Partitions are paused often, which discards what was read ahead.
+    "auto.offset.reset": "earliest",  # a reset may be silent, because `Delayer` detects a truncated log itself
+    # Partitions are paused often, which discards what was read ahead, so read only a little ahead.
     "queued.min.messages": 10_000,
     "queued.max.messages.kbytes": 1_024,
     "max.partition.fetch.bytes": 131_072,
-    # A resumed partition waits for the fetch in progress, and a record leaves its tier at least 0.9 s before it is due.
+    # A resumed partition is not read until the fetch in progress ends. This wait does not make a task late, because
+    # a record leaves its tier at least 0.9 s before it is due.
     "fetch.wait.max.ms": 400,
 }
 
@@ -46,20 +51,31 @@ _log = logging.getLogger(__name__)
 
 
 class TierConsumer:
-    """Reads the tiers for `Delayer`. Not thread-safe. `counts` has each tier's partition count, once it is known."""
+    """Reads the delay tiers and commits their offsets. Not thread-safe.
+
+    Attributes:
+        counts: The number of partitions of each tier, by topic. A tier is missing until Kafka has reported it.
+        errors: Notes the errors that Kafka delivers among the records.
+    """
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str) -> None:
         overrides = {"client.id": name, "on_commit": self._on_commit}
         self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | overrides)
         self._topics = list(delay_topics(prefix))
-        self._resumed, self.errors = ResumeCheck(self._consumer), ReaderErrors("delay")
+        # Uses the first record of each newly assigned partition to check whether the log was truncated since the
+        # offset was committed, and rewinds the partition if so.
+        self._resume_check = ResumeCheck(self._consumer)
+        self.errors = ReaderErrors("delay")
         self.counts: dict[str, int] = {}
         self._assigned: set[PartitionId] = set()
-        self._offsets: dict[PartitionId, TopicPartition] = {}
-        self._unconfirmed: set[PartitionId] = set()
-        self._refresh_at = self._commit_at = self._warn_at = 0.0
-        self._renew_at = time.monotonic() + RENEW_EVERY_S
-        self._reassign_at = math.inf
+        self._offsets: dict[PartitionId, TopicPartition] = {}  # the latest offsets given to `store`
+        self._unconfirmed: set[PartitionId] = set()  # the partitions whose stored offset Kafka has not confirmed
+        # The earliest monotonic time at which each action is next taken.
+        self._refresh_at = 0.0  # count the partitions
+        self._commit_at = 0.0  # send a commit
+        self._warn_at = 0.0  # log a failed commit
+        self._renew_at = time.monotonic() + RENEW_EVERY_S  # commit all offsets again
+        self._reassign_at = math.inf  # call `_reassign_unread`
         self.close = self._consumer.close
 
     def refresh_counts(self) -> bool:
@@ -79,7 +95,7 @@ class TierConsumer:
         """Start reading these partitions at their committed offsets."""
         parts = [TopicPartition(*each) for each in partitions]
         self._assigned.update(partitions)
-        self._resumed.assigned(parts)
+        self._resume_check.assigned(parts)
         self._consumer.incremental_assign(parts)
 
     def unassign(self, partitions: Collection[PartitionId]) -> None:
@@ -88,7 +104,7 @@ class TierConsumer:
         self._assigned.difference_update(partitions)
         self._unconfirmed.difference_update(partitions)
         self._offsets = {each: offset for each, offset in self._offsets.items() if each in self._assigned}
-        self._resumed.revoked(parts)
+        self._resume_check.revoked(parts)
         self._consumer.resume(parts)  # otherwise they would still be paused when they are assigned again
         self._consumer.incremental_unassign(parts)
 
@@ -109,21 +125,25 @@ class TierConsumer:
         return self._consumer.poll(math.ceil(timeout_s * 1000) / 1000)  # the library rounds down to milliseconds
 
     def records(self, first: Message) -> Sequence[Message]:
-        """Return the records among `first` and the messages that have been fetched after it."""
+        """Return `first`, which came from `poll`, and the messages already fetched after it.
+
+        Error messages are left out, as are the records of partitions that the resume check has rewound.
+        """
         messages = [first, *self._consumer.consume(FETCH_RECORDS_MAX - 1, 0)]
         records = self.errors.records(messages)
-        if len(records) < len(messages) and any(OFFSETS_UNKNOWN in str(message.error()) for message in messages):
+        has_errors = len(records) < len(messages)
+        if has_errors and any(OFFSETS_UNKNOWN in str(message.error()) for message in messages):
             self._reassign_at = min(self._reassign_at, time.monotonic() + RETRY_S)
-        return self._resumed.validated(records)
+        return self._resume_check.validated(records)
 
     def _reassign_unread(self) -> None:
-        """Assign the partitions again that have delivered no record yet.
+        """Unassign and reassign the partitions that have delivered no record yet.
 
         If the client library's query for a partition's committed offset fails, for example while the group's
         coordinator moves, the library neither repeats the query nor reads the partition.
         """
         self._reassign_at = math.inf
-        if parts := [TopicPartition(*each) for each in self._resumed.unchecked]:
+        if parts := [TopicPartition(*each) for each in self._resume_check.unchecked]:
             self._consumer.incremental_unassign(parts)
             self._consumer.incremental_assign(parts)
 
@@ -133,7 +153,10 @@ class TierConsumer:
         self._unconfirmed.add(partition)
 
     def unconfirmed(self) -> set[int]:
-        """Return the partition numbers with a stored offset that Kafka has not confirmed."""
+        """Return the numbers of the partitions, in any tier, whose stored offset Kafka has not confirmed.
+
+        The topic is left out because a node owns, and hands over, partition N of all tiers together.
+        """
         return {number for _, number in self._unconfirmed}
 
     def commit(self) -> None:
@@ -164,7 +187,9 @@ class TierConsumer:
             stored = self._offsets.get((part.topic, part.partition))
             if error is None and part.error is None and stored is not None and stored.offset == part.offset:
                 self._unconfirmed.discard((part.topic, part.partition))
-        now, error = time.monotonic(), error or next((part.error for part in parts if part.error), None)
+        now = time.monotonic()
+        if not error:  # a commit can also fail for single partitions
+            error = next((part.error for part in parts if part.error), None)
         self._commit_at = now if error is None else now + RETRY_S
         if error is not None and now >= self._warn_at:
             self._warn_at = now + WARN_EVERY_S

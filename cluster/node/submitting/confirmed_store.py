@@ -1,7 +1,8 @@
-"""Stores tasks that must be recorded both in Kafka and in the ledger, the state that Raft replicates (`KeyService`).
+"""Stores tasks that must be recorded both in Kafka and in the ledger, the state that Raft replicates.
 
 These are the tasks with a *unique value* (an idempotency key), and those with an *order key*. Tasks that share an order
 key run one at a time, and the ledger's list of them is called an *order*. A plain *key* is a task's integer ID.
+The parameter `keys` is always the ledger's client, a `KeyService`.
 
 No transaction covers both Kafka and the ledger, so `store_bound` takes three steps:
 
@@ -34,7 +35,8 @@ from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
-DEAD_VALUE = "dead:"  # prefix of the value under which a dead-lettered task is retried, so that this happens once
+# The retry of a dead-lettered task gets a unique value with this prefix, so that repeating the request adds no task.
+DEAD_VALUE = "dead:"
 UNIQUE_VALUE = "unique:"  # prefix of submitted values, so that they cannot collide with internal ones
 ORDER_IS_FULL = (
     f"the order key has {TASKS_PER_ORDER_MAX:,} unfinished tasks, or the cluster has {TASKS_MAX:,} tasks with "
@@ -61,8 +63,8 @@ class Stored(NamedTuple):
     """The result for one record.
 
     Attributes:
-        key: The key that is bound to the value.
-        was_bound: Whether the value was already bound to another key.
+        key: The task's key. For a duplicate, this is the key of the task that was submitted first.
+        was_bound: Whether the task is a duplicate, because its value was already bound to another key.
         was_stored_again: Whether that binding was unconfirmed, so the record was stored again.
         error: Why the record was not stored. The caller should retry.
         is_full: Whether the error is that the task's order has reached a limit.
@@ -83,69 +85,87 @@ def store_bound(
     `producer` must use `acks=all`.
     """
     deadline = time.monotonic() + timeout_s
-    answers, unstored = _bind(keys, tasks, deadline)
-    failed = _change_orders(keys, append, _order_pairs(unstored), deadline)
-    unstored = {key: one for key, one in unstored.items() if key not in failed}
-    records = [(one.topic, encode_key(key), one.record) for key, one in unstored.items()]
+
+    # Step 1: bind the values and append to the orders. A task stays in `pending` until one of its steps fails.
+    results, pending = _bind(keys, tasks, deadline)
+    failed = _change_orders(keys, append, _order_pairs(pending), deadline)
+    pending = {key: task for key, task in pending.items() if key not in failed}
+
+    # Step 2: write the records to Kafka.
+    records = [(task.topic, encode_key(key), task.record) for key, task in pending.items()]
     reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
-    for key, reason in zip(list(unstored), reasons, strict=True):
+    for key, reason in zip(list(pending), reasons, strict=True):
         if reason is not None:
             failed[key] = Stored(key, error=f"Kafka did not acknowledge task {key} ({reason}): submit it again")
-            del unstored[key]
-    # The order is confirmed first, because a submit that finds its value confirmed does nothing more.
-    failed |= _change_orders(keys, confirm, _order_pairs(unstored), deadline)
-    bound = [(one.value, key) for key, one in unstored.items() if one.value and key not in failed]
-    _await_all([keys.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in bound], deadline)
-    return [one if one.error is not None else failed.get(one.key, one) for one in answers]
+            del pending[key]
+
+    # Step 3: confirm. Orders come first, because a submit that finds its value confirmed does nothing more.
+    failed |= _change_orders(keys, confirm, _order_pairs(pending), deadline)
+    to_confirm = [(task.value, key) for key, task in pending.items() if task.value and key not in failed]
+    _await_all([keys.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in to_confirm], deadline)
+
+    # A task whose value was bound may still have failed later. That failure replaces its result.
+    return [result if result.error is not None else failed.get(result.key, result) for result in results]
 
 
 def _bind(keys: KeyService, tasks: Sequence[ToStore], deadline: float) -> tuple[list[Stored], dict[int, ToStore]]:
-    """Return each record's key, and by key the records to store. A value that is repeated in a call is stored once."""
+    """Bind the tasks' unique values. Return a provisional result per task, and the tasks to write to Kafka by key.
+
+    If several of the tasks have the same value, only one is written.
+    """
     timeout_s = max(0.0, deadline - time.monotonic())
-    binds = {
-        index: keys.bind_future(one.value, one.key, one.until_ms, timeout_s=timeout_s)
-        for index, one in enumerate(tasks)
-        if one.value
+    futures = {
+        index: keys.bind_future(task.value, task.key, task.until_ms, timeout_s=timeout_s)
+        for index, task in enumerate(tasks)
+        if task.value
     }
-    bindings: dict[int, BindAnswer | Exception] = {
-        index: _result_or_error(future, deadline) for index, future in binds.items()
+    answers: dict[int, BindAnswer | Exception] = {
+        index: _result_or_error(future, deadline) for index, future in futures.items()
     }
-    answers: list[Stored] = []
-    unstored: dict[int, ToStore] = {}
+    results: list[Stored] = []
+    to_write: dict[int, ToStore] = {}
     failed_orders: dict[int, Exception] = {}
-    for index, one in enumerate(tasks):
+    for index, task in enumerate(tasks):
         # Once a task of an order has failed, the later tasks of that order fail too, so that none overtakes it.
-        bound = failed_orders.get(one.order) or bindings.get(index)
-        if isinstance(bound, Exception):
-            answers.append(Stored(one.key, error=f"task {one.key} was not stored: {bound}"))
-            failed_orders |= {one.order: bound} if one.order else {}
+        answer = failed_orders.get(task.order) or answers.get(index)
+        if isinstance(answer, Exception):
+            results.append(Stored(task.key, error=f"task {task.key} was not stored: {answer}"))
+            if task.order:
+                failed_orders[task.order] = answer
             continue
-        key, is_confirmed = (one.key, False) if bound is None else (bound.key, bound.confirmed)
-        was_bound = key != one.key
-        answers.append(Stored(key, was_bound=was_bound, was_stored_again=was_bound and not is_confirmed))
+        if answer is None:  # the task has no unique value
+            key, is_confirmed = task.key, False
+        else:
+            key, is_confirmed = answer.key, answer.confirmed
+        is_duplicate = key != task.key
+        results.append(Stored(key, was_bound=is_duplicate, was_stored_again=is_duplicate and not is_confirmed))
         if not is_confirmed:
-            unstored.setdefault(key, one)
-    return answers, unstored
+            to_write.setdefault(key, task)
+    return results, to_write
 
 
 def _order_pairs(records: Mapping[int, ToStore]) -> list[Pair]:
     """Return the order and the key of each record that has an order key."""
-    return [(one.order, key) for key, one in records.items() if one.order]
+    return [(task.order, key) for key, task in records.items() if task.order]
 
 
 def _change_orders(
     keys: KeyService, command: Callable[[Sequence[Pair]], list[Any]], pairs: Sequence[Pair], deadline: float
 ) -> dict[int, Stored]:
-    """Apply a command to the order table, and return the failures by key. Nothing is sent after the first error."""
+    """Append or confirm (order, key) pairs in the ledger, in batches, and return the failures by key.
+
+    `command` builds the ledger command for one batch. If a ledger call fails, that batch and all later ones fail.
+    """
     failed: dict[int, Stored] = {}
     for first in range(0, len(pairs), PAIRS_MAX):
         timeout_s = max(0.1, deadline - time.monotonic())
         try:
-            refused = keys.command(command(pairs[first : first + PAIRS_MAX]), timeout_s=timeout_s)
+            batch_command = command(pairs[first : first + PAIRS_MAX])
+            refused = keys.command(batch_command, timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
-            unconfirmed = (key for _, key in pairs[first:])
+            remaining = (key for _, key in pairs[first:])
             return failed | {
-                key: Stored(key, error=f"task {key} has no position in its order: {error}") for key in unconfirmed
+                key: Stored(key, error=f"task {key} has no position in its order: {error}") for key in remaining
             }
         failed |= {key: Stored(key, error=ORDER_IS_FULL, is_full=True) for key in refused}
     return failed
@@ -171,9 +191,10 @@ def store_confirmed(
 
 
 def _await_all(confirmations: Sequence[Future[Any]], deadline: float) -> None:
+    """Wait up to `CONFIRM_S` for the confirmations, and ignore those that fail."""
     until = min(deadline, time.monotonic() + CONFIRM_S)
-    for one in confirmations:
-        _result_or_error(one, until)
+    for confirmation in confirmations:
+        _result_or_error(confirmation, until)
 
 
 def _result_or_error(future: Future[Any], deadline: float) -> Any:

@@ -14,13 +14,14 @@ from quorate.cluster.values.log.delay_tiers import TIERS_S
 LANES = ("cpu-short", "cpu-long", "io-short", "io-long")
 PRIORITIES = ("high", "normal", "low")  # for a submit to choose from
 DUE = "due"  # the priority of delayed tasks that run as soon as they are due
-QUEUES = (DUE, *PRIORITIES)  # all priorities, highest first
+QUEUES = (DUE, *PRIORITIES)  # one queue per priority, highest first
 PARKED = "parked"  # in backlog reports: tasks that cannot run now, such as those of a paused or missing handler
 DELAYED = "delayed"  # in backlog reports: all delay tiers together
 PARTITIONS = 6
 TASK_PARTITIONS_MAX = 96
 TIER_PARTITIONS = 3  # records are only moved on from a tier, and one reader moves tens of thousands per second
-DEFAULT_LANE = "cpu-short"  # for a handler without a declared or learned lane, because measurements are exact there
+# For a handler without a declared or learned lane. Each task there has a process to itself, so it is measured exactly.
+DEFAULT_LANE = "cpu-short"
 DEFAULT_ASYNC_LANE = "io-short"
 
 
@@ -63,10 +64,11 @@ def partitions_of(topic: str, voters: int) -> int:
         return 1
     if is_tier(topic):
         return TIER_PARTITIONS
-    found = PARTITIONS
-    while topic.endswith(".tasks") and found < min(2 * voters, TASK_PARTITIONS_MAX):
-        found *= 2
-    return found
+    count = PARTITIONS
+    if topic.endswith(".tasks"):
+        while count < min(2 * voters, TASK_PARTITIONS_MAX):
+            count *= 2
+    return count
 
 
 def owner_topic(prefix: str) -> str:
@@ -92,7 +94,7 @@ def is_results_topic(topic: str) -> bool:
 
 
 def is_history_topic(topic: str) -> bool:
-    """Return whether this is the history topic. One partition keeps its records, one per node and second, in order."""
+    """Return whether this is the history topic. It has a single partition, so that its records stay in order."""
     return topic.endswith(".history")
 
 
