@@ -2,13 +2,16 @@
 
 Usage: `python -m bench.submit [--json] [--quick]`
 
-One program submits to three nodes through the API, both in batches and one at a time to an idle cluster. Batches are
-also submitted to an embedded node, which runs inside this process. Every submit waits for the broker's acknowledgment.
-During the batches, the lane (the scheduling class) of the tasks is paused so that none of them runs. The exception is
-the `_running` figure, where the nodes run the tasks on the same cores.
+This process submits to a cluster of three nodes, and every submit waits for the Kafka broker's acknowledgment. Each
+round takes these measurements, in this order:
 
-The `submit_ones` figures use 64 callers in one event loop, each submitting one task at a time. They are timed until all
-tasks have run, and include the CPU time of the callers, the nodes and the broker.
+1. Latency (`submit_one_p50_ms`, `submit_one_p99_ms`): one caller submits one task at a time to the idle cluster.
+2. Batch throughput (`submit_many_per_s_api`): one call submits many tasks. Their lane (scheduling class) is paused, so
+   none of them runs.
+3. Batch throughput under load (`submit_many_per_s_api_running`): the same, while the nodes run tasks on the same cores.
+4. Concurrent callers (`submit_ones_*`): 64 callers in one event loop each submit one task at a time. They are timed
+   until all tasks have run. The CPU time per task is reported for the callers, the nodes and the broker.
+5. Embedded batch throughput (`submit_many_per_s_embedded`): as in 2, but directly to a node inside this process.
 """
 
 from __future__ import annotations
@@ -41,12 +44,19 @@ EMBEDDED_TASKS = 5_000  # per call, so that acknowledgments arrive while the res
 TIMEOUT_S = 30.0
 CALLERS = 64
 QUIET_S = 1.0  # pause before single submits, so that the cluster has finished with earlier tasks
-PAUSE_S = 0.005
+SLEEP_S = 0.005  # between two polls, and between two submits of the latency measurement
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
-    """The size of a run: `many` tasks in batches, `ones` submitted singly, and `callers_s` of concurrent callers."""
+    """The size of a benchmark run.
+
+    Attributes:
+        rounds: How often each measurement is taken.
+        many: The number of tasks for batch throughput. The embedded node gets twice as many.
+        ones: The number of submits whose latency is measured.
+        callers_s: How long the concurrent callers keep submitting.
+    """
 
     rounds: int
     many: int
@@ -60,7 +70,7 @@ QUICK = Size(rounds=3, many=40_000, ones=200, callers_s=4.0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SingleSubmits:
-    """The result of single submits. `cpu_us` is the CPU time per task of the callers, the nodes and the broker."""
+    """The result of the concurrent callers. `cpu_us` is the CPU time per task of the callers, nodes and broker."""
 
     per_s: float
     cpu_us: Mapping[str, float]
@@ -68,13 +78,13 @@ class SingleSubmits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Round:
-    """The results of one round. `one_ms` holds the latency of each single submit to the idle cluster."""
+    """The results of one round."""
 
     api_per_s: float
     api_running_per_s: float
     embedded_per_s: float
-    ones: SingleSubmits
-    one_ms: tuple[float, ...]
+    ones: SingleSubmits  # from the concurrent callers
+    one_ms: tuple[float, ...]  # the latency of each submit to the idle cluster
 
 
 def many_per_s(client: Client, count: int) -> float:
@@ -86,18 +96,18 @@ def many_per_s(client: Client, count: int) -> float:
 
 
 def submit_latencies_ms(client: Client, count: int) -> tuple[float, ...]:
-    waits = []
+    latencies_ms = []
     for _ in range(count):
         started = time.perf_counter()
         client.submit(HANDLER)
-        waits.append((time.perf_counter() - started) * 1e3)
-        time.sleep(PAUSE_S)
-    return tuple(waits)
+        latencies_ms.append((time.perf_counter() - started) * 1e3)
+        time.sleep(SLEEP_S)
+    return tuple(latencies_ms)
 
 
-def measure_single_submits(nodes: RunningCluster, seconds: float) -> SingleSubmits:
+def measure_concurrent_callers(nodes: RunningCluster, seconds: float) -> SingleSubmits:
     """Measure concurrent callers that submit one task at a time, until all their tasks have been executed."""
-    before, used_s = executed(nodes.client), cpu_s(nodes)
+    executed_before, cpu_before_s = executed(nodes.client), cpu_s(nodes)
     began = time.monotonic()
 
     async def call(client: AsyncClient) -> int:
@@ -112,14 +122,13 @@ def measure_single_submits(nodes: RunningCluster, seconds: float) -> SingleSubmi
             return sum(await asyncio.gather(*(call(client) for _ in range(CALLERS))))
 
     count = asyncio.run(submit_all())
-    while executed(nodes.client) < before + count:
+    while executed(nodes.client) < executed_before + count:
         if time.monotonic() > began + seconds + TIMEOUT_S:
             raise RuntimeError(f"not all of {count} tasks had run after {TIMEOUT_S:g} s")
-        time.sleep(PAUSE_S)
+        time.sleep(SLEEP_S)
     per_s = count / (time.monotonic() - began)
-    return SingleSubmits(
-        per_s=per_s, cpu_us={party: (now_s - used_s[party]) / count * 1e6 for party, now_s in cpu_s(nodes).items()}
-    )
+    cpu_us = {party: (after_s - cpu_before_s[party]) / count * 1e6 for party, after_s in cpu_s(nodes).items()}
+    return SingleSubmits(per_s=per_s, cpu_us=cpu_us)
 
 
 def cpu_s(nodes: RunningCluster) -> dict[str, float]:
@@ -162,7 +171,7 @@ def embedded_node(kafka: str, directory: Path) -> Iterator[Node]:
     node.start()
     try:
         while not node.view().ready:
-            time.sleep(PAUSE_S)
+            time.sleep(SLEEP_S)
         yield node
     finally:
         node.stop(0.0)
@@ -172,7 +181,7 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
     with running_cluster(directory / "nodes", HANDLERS, kafka, workers=1) as nodes:
         client = nodes.client
         time.sleep(QUIET_S)
-        waits = submit_latencies_ms(client, size.ones)
+        latencies_ms = submit_latencies_ms(client, size.ones)
         client.pause(f"lane:{LANE}")
         many_per_s(client, 1000)  # warm-up: the first calls wait while nodes reserve growing ranges of task IDs
         api = many_per_s(client, size.many)
@@ -180,12 +189,12 @@ def measure(kafka: str, directory: Path, size: Size) -> Round:
         running = many_per_s(client, size.many)
         while any(lane.tasks for lane in client.lanes()[0].backlog):
             time.sleep(QUIET_S)
-        single_submits = measure_single_submits(nodes, size.callers_s)
+        callers = measure_concurrent_callers(nodes, size.callers_s)
     with embedded_node(kafka, directory / "embedded") as node:
         node.change_limit("pause", f"lane:{LANE}", None, who="bench", timeout_s=TIMEOUT_S)
         embedded_per_s(node, EMBEDDED_TASKS)  # warm-up
         embedded = embedded_per_s(node, 2 * size.many)
-    return Round(api_per_s=api, api_running_per_s=running, embedded_per_s=embedded, ones=single_submits, one_ms=waits)
+    return Round(api_per_s=api, api_running_per_s=running, embedded_per_s=embedded, ones=callers, one_ms=latencies_ms)
 
 
 def main() -> None:
@@ -200,15 +209,15 @@ def main() -> None:
     # `quantiles` returns p1 to p99, so index 49 is p50 and index 98 is p99.
     percentiles = [statistics.quantiles(result.one_ms, n=100) for result in rounds]
     figures = {
-        "submit_many_per_s_api": figure([result.api_per_s for result in rounds], "1/s", 60_000),
-        "submit_many_per_s_embedded": figure([result.embedded_per_s for result in rounds], "1/s", 120_000),
-        "submit_ones_per_s_64": figure([result.ones.per_s for result in rounds], "1/s", 5_000),
+        "submit_many_per_s_api": figure([result.api_per_s for result in rounds], "1/s", target=60_000),
+        "submit_many_per_s_embedded": figure([result.embedded_per_s for result in rounds], "1/s", target=120_000),
+        "submit_ones_per_s_64": figure([result.ones.per_s for result in rounds], "1/s", target=5_000),
         **{
             f"submit_ones_cpu_us_{party}": figure([result.ones.cpu_us[party] for result in rounds], "us")
             for party in rounds[0].ones.cpu_us
         },
-        "submit_one_p50_ms": figure([each[49] for each in percentiles], "ms", 3, at_most=True),
-        "submit_one_p99_ms": figure([each[98] for each in percentiles], "ms", 6, at_most=True),
+        "submit_one_p50_ms": figure([each[49] for each in percentiles], "ms", target=3, at_most=True),
+        "submit_one_p99_ms": figure([each[98] for each in percentiles], "ms", target=6, at_most=True),
         "submit_many_per_s_api_running": figure([result.api_running_per_s for result in rounds], "1/s"),
     }
     print_report("submit", size.rounds, figures, as_json=options.json)

@@ -1,6 +1,7 @@
 """The replicated calls of `KeyService`, each in three forms: `claim`, `aclaim` and `claim_future`.
 
-The blocking form carries the full docstring. `operations.py` turns each call into a ledger command.
+The blocking form carries the full docstring. It lists only the errors that are specific to the call; `KeyService`
+documents those that every call can raise. `operations.py` turns each call into a ledger command.
 
 The *ledger* is the state that Raft replicates. It issues *keys*, integers that identify pieces of work. A node *claims*
 a key to get the exclusive right to run it, and *marks* it as executed afterwards. Claims belong to the node's
@@ -110,7 +111,7 @@ class KeyCalls:
         outcome: Outcome | str = Outcome.DONE,
         timeout_s: float = TIMEOUT_S,
     ) -> list[ExecuteAnswer]:
-        """Mark keys as executed. The mark is permanent, and the call is safe to repeat.
+        """Mark keys as executed, without running anything. The mark is permanent, and the call is safe to repeat.
 
         Args:
             keys: Keys, or `(key, attempt)` pairs for claimed keys, with the attempt from the `ClaimAnswer`.
@@ -302,7 +303,8 @@ class KeyCalls:
 
         Raises:
             Refused: A member runs version 0.1.
-            NoQuorum: Also if a member has not connected since this node started, because its version is then unknown.
+            NoQuorum: No quorum was reachable, or a member's version is unknown because it has not connected since this
+                node started.
         """
         return self._calls.ask(operations.unbind(value), timeout_s)
 
@@ -352,7 +354,8 @@ class KeyCalls:
 
         Raises:
             Refused: A member runs version 0.1, or 1,000 totals are already in use.
-            NoQuorum: Also if a member has not connected since this node started, because its version is then unknown.
+            NoQuorum: No quorum was reachable, or a member's version is unknown because it has not connected since this
+                node started.
         """
         return self._calls.ask(operations.share(rows), timeout_s)
 

@@ -2,8 +2,9 @@
 
 A chaos run injects faults into a temporary cluster under load, and then checks that its guarantees held.
 
-The first broker is also the controller, which elects partition leaders. With `--acks 1`, a submit succeeds once one
-broker has the record. A broker that dies while the others are paused therefore loses its unreplicated records.
+The first broker is also the controller, which elects partition leaders. If the nodes run with `--acks 1`, a submit
+succeeds once one broker has the record. A broker that dies while the others are paused therefore loses its unreplicated
+records.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ MULTI_BROKER_PROPERTIES = {
     "offsets.topic.replication.factor": "3",
     "transaction.state.log.replication.factor": "3",
     # Otherwise Kafka moves leadership back every five minutes. That also loses records written with acks=1, at times
-    # that the checkers do not know.
+    # that are unknown to the checks after the run.
     "auto.leader.rebalance.enable": "false",
 }
 UNREPLICATED_S = 0.5  # how long a broker runs alone before it is killed; shorter than the controller's broker timeout

@@ -26,7 +26,7 @@ from quorate.executor.remote_workers.access import Access
 
 NODE_TIMEOUT_S = 2.0  # for each node in `call_all`
 CACHE_S = 1.5
-TIMEOUT_S = 10.0  # for the calls of `client`
+TIMEOUT_S = 10.0  # for calls through the client that `NodeCalls.client` returns
 MACHINES_EVERY_S = 60.0
 
 Value = TypeVar("Value")
@@ -86,7 +86,7 @@ class NodeCalls:
     def machines(self, visitor: Visitor) -> Sequence[MachineView]:
         """Return the nodes' latest reports on their hosts, without waiting.
 
-        They make each node query Kafka, so they are refreshed in the background, once a minute.
+        A node must query Kafka to build its report, so the reports are refreshed in the background, once a minute.
         """
         now = time.monotonic()
         if now >= self._next_machines_refresh_s:
@@ -116,8 +116,8 @@ class NodeCalls:
         return await asyncio.shield(shared_task)  # one cancelled caller must not cancel it for the others
 
     async def _call_members(self, visitor: Visitor, name: str, fields: dict[str, Any]) -> list[NodeResponse[Any]]:
-        call = CALLS[name]
-        request, channels = request_of(call, fields), self._channels_of(visitor)
+        definition = CALLS[name]
+        request, channels = request_of(definition, fields), self._channels_of(visitor)
 
         async def call_member(member: PeerView) -> NodeResponse[Any]:
             member_name = member.name or member.peer
@@ -129,7 +129,7 @@ class NodeCalls:
                 answer = await channels.call(member.api, name, request, NODE_TIMEOUT_S)
             except QuorateError as error:
                 return NodeResponse(name=member_name, peer=member.peer, value=None, why=str(error))
-            return NodeResponse(name=member_name, peer=member.peer, value=value_of(call, answer))
+            return NodeResponse(name=member_name, peer=member.peer, value=value_of(definition, answer))
 
         return list(await asyncio.gather(*map(call_member, _members(await self.local_view()))))
 

@@ -3,19 +3,24 @@
 On disk, the log is a series of *segment* files that contain records. Bytes are never rewritten: to truncate conflicting
 entries, a *cut* record is appended. A full segment is flushed before the next one starts.
 
-A record goes through three stages. `add` only appends it to `_pending`. It is then encoded into `_batch`, the bytes
-since the last flush, and written to the file. Finally, `sync` calls `fdatasync` once for the whole batch and appends a
-*seal* record, which proves to the next start that the batch was flushed. `write` stops before the flush, for
-`--sync interval`.
+An entry reaches the disk in three steps:
 
-Raft's term and vote are stored in the *vote slots*, two small redundant files (`votes.py`). These also record which
-segments exist and how far the newest was flushed, so that lost data is detected. The commit index is not stored,
-because the leader sends it.
+1. `add` appends its record to `_pending`, in memory.
+2. `write` encodes the pending records into `_batch`, the bytes since the last flush, and writes them to the file.
+3. `sync` performs step 2 if necessary, and calls `fdatasync` once for the whole batch. It then appends a *seal* record,
+   which proves after a restart that the batch was flushed.
 
-A full disk raises `DiskFull`. The partial write is truncated, and the next call writes the same bytes again. So that a
-vote can still be stored, a placeholder file, the *reserve*, is deleted. Any other error is permanent, because the
-kernel discards the pages after a failed `fdatasync` and the file's contents are unknown. Later calls raise the same
-error without touching the disk.
+Raft's term and vote are stored in the *vote slots*, two small redundant files (`votes.py`). Their contents, a `Vote`,
+also record which segments exist and how far the newest was flushed, so that lost data is detected. The commit index is
+not stored, because the leader sends it.
+
+There are two kinds of disk error:
+
+- A full disk raises `DiskFull`, and the call may be retried. The partial write is truncated, and the next call writes
+  the same bytes again. If the vote slots cannot be written, a placeholder file (the *reserve*) is deleted to free
+  space.
+- Any other error is permanent, because the kernel discards the pages after a failed `fdatasync` and the file's contents
+  are unknown. Later calls raise the same error without touching the disk.
 """
 
 from __future__ import annotations
@@ -49,8 +54,9 @@ class SyncMode(Enum):
 
     Attributes:
         ALWAYS: Every entry is flushed before it is acknowledged.
-        INTERVAL: Marks, barriers and lease renewals are flushed every 0.2 seconds, and all other entries before they
-            are acknowledged. A power failure on a quorum of nodes can lose the latest marks.
+        INTERVAL: Three kinds of entry are flushed only every 0.2 seconds: marks (records that a task has finished),
+            read barriers and lease renewals. All others are flushed before they are acknowledged. A power failure on a
+            quorum of nodes can lose the latest marks.
     """
 
     ALWAYS = "always"
@@ -58,9 +64,10 @@ class SyncMode(Enum):
 
 
 class Journal:
-    """The log, for use by one thread. The camel-case methods are pysyncobj's interface.
+    """The log, for use by one thread. The Raft library, pysyncobj, calls `_destroy` and the camel-case methods.
 
-    Positions refer to the list of entries in memory, not to log indexes.
+    An entry's *index* is its permanent number in the Raft log. Its *position* is its offset in the list in memory,
+    which changes when older entries are dropped. `journal[...]`, `entryFrom` and `entryTo` use positions.
     """
 
     def __init__(
@@ -78,7 +85,7 @@ class Journal:
         self._seed, self._header_bytes = recovered.header.seed, recovered.header.size_bytes
         self._file: DiskFile = disk.open(self._segments[-1].name)
         self._file.sync()  # a killed process may have left unflushed bytes, which count as durable from now on
-        self._broken: OSError | None = None
+        self._broken: OSError | None = None  # the permanent error, once one has occurred
         self._pending: list[tuple[int, int, int, bytes]] = []  # kind, index, term, payload: not yet encoded
         self._pending_bytes = 0
         self._batch = bytearray()  # encoded, not yet synced
@@ -87,9 +94,10 @@ class Journal:
         self._roll_wanted = False  # whether the next write must start a new segment
         self._next_segment: tuple[Segment, Header, DiskFile] | None = None  # created, but not yet in the vote slots
         self._closed = False
-        self.unsynced = False
-        self.synced_index = self._entries[-1][1] if self._entries else 0
-        self._next_index = self._entries[-1][1] + 1 if self._entries else None  # None allows any index
+        self.unsynced = False  # whether any entry or cut still has to be flushed
+        _, last_index, _ = self._entries[-1] if self._entries else (b"", 0, 0)
+        self.synced_index = last_index  # the log is flushed up to this index
+        self._next_index = last_index + 1 if self._entries else None  # None allows any index
         if not recovered.sealed:
             self._seal()
 
@@ -121,7 +129,7 @@ class Journal:
     def deleteEntriesFrom(self, entryFrom: int) -> None:
         """Truncate the log from this position on."""
         if entryFrom < len(self._entries):
-            index = self._entries[entryFrom][1]
+            _, index, _ = self._entries[entryFrom]
             del self._entries[entryFrom:]
             self._next_index = index
             self.synced_index = min(self.synced_index, index - 1)
@@ -258,10 +266,10 @@ class Journal:
 
     def _encode(self) -> None:
         """Move the pending records into `_batch`."""
-        start, seed, segment = self._synced_bytes, self._seed, self._segments[-1]
+        batch_start, seed, segment = self._synced_bytes, self._seed, self._segments[-1]
         for kind, index, term, payload in self._pending:
             self._batch += encode_record(
-                kind, index, term, payload, batch=start, offset=start + len(self._batch), seed=seed
+                kind, index, term, payload, batch=batch_start, offset=batch_start + len(self._batch), seed=seed
             )
             if kind == KIND_ENTRY and index > segment.last_index:
                 segment.last_index = index
@@ -290,7 +298,7 @@ class Journal:
         self._batch, self._written = bytearray(), 0
         if not self._pending:
             self.unsynced = False
-            self.synced_index = self._entries[-1][1] if self._entries else 0
+            self.synced_index = self._entries[-1][1] if self._entries else 0  # the newest entry's index
 
     def _truncate_batch(self, written: int) -> None:
         """Truncate the file after `written` bytes of the batch, so that a retry neither repeats nor skips a byte."""

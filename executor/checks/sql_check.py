@@ -43,7 +43,7 @@ class SqlCheck:
     """
 
     is_fencing = True
-    settle_s = 0.0
+    settle_s = 0.0  # no wait for a late effect before checking, because the database rejects a duplicate
 
     def __init__(self, connect: Callable[[], Any], *, table: str = TABLE, scope: str = "") -> None:
         self._connect = connect
@@ -124,7 +124,7 @@ class SqlCheck:
             connection.commit()
         except Exception:  # another process may have just created it, or we may lack the privilege
             connection.rollback()
-            _execute(connection, self._sql.select(0))  # raises if the table is really missing
+            _execute(connection, self._sql.select(0))  # any key will do; raises if the table is really missing
             connection.rollback()
         self._is_prepared = True
 

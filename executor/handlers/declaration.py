@@ -52,7 +52,7 @@ class Handler:
         finishes_when_cancelled: Whether a cancellation without `kill` lets the running attempt finish.
         module: The Python module that defines the handler, or empty if unknown.
         batch: How tasks are combined into one call, or `None` if each task is its own call.
-        source: The source from which the handler was loaded. The node sets this field.
+        source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:
         HandlerError: An option is invalid, or two options conflict.
@@ -75,9 +75,10 @@ class Handler:
     finishes_when_cancelled: bool = False
     module: str = ""
     batch: Batch | None = None
-    source: Source = field(default=PLAIN, metadata=LOCAL)
+    source: Source = field(default=PLAIN, metadata=LOCAL)  # `LOCAL` fields are left out of `to_fields`
 
     def __post_init__(self) -> None:
+        # A check is declared under its handler's name plus the prefix `CHECK_OF`, which does not count.
         if not self.name or len(self.name.removeprefix(CHECK_OF)) > NAME_CHARS_MAX:
             raise HandlerError(f"handler name {self.name!r} must have 1 to {NAME_CHARS_MAX} characters")
         require_check(self.name, self.guarantee, has_check=self.check is not None)

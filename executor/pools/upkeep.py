@@ -1,12 +1,21 @@
 """Creates and maintains the scheduler's pools of *runners*, which are worker processes or remote workers.
 
-Each *source* of handler code, such as a plugin, gets one *pool* for each `Form` of runner: one task at a time, threads
-or an event loop. `Upkeep` then keeps each pool fit for its workload:
+Each *source* of handler code, such as a plugin, gets one *pool* for each `Form` of runner:
 
-- It updates the pool's *reserve*, the number of slots that are kept for short tasks.
-- It applies the operator's limits, and adapts the concurrency limit of each queue of I/O-bound tasks.
-- It replaces runners that have grown too large or reached `recycle_after`. Such a runner is *drained*: it finishes its
-  tasks and exits.
+- `PROCESS`: processes that run one task at a time.
+- `IO_PROCESS`: the same, but in a larger pool for blocking I/O.
+- `THREADS`: processes with many threads.
+- `LOOP`: processes with an event loop.
+
+The last three are the *I/O pools*. A source of remote workers has only one pool. A pool's capacity is counted in
+*slots*, each of which runs one task or batch at a time. Tasks are classed as *short* or *long* by their run time.
+
+The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
+
+- Updates each pool's *reserve*, the number of slots that long tasks may not use.
+- Applies the operator's limits, and adapts the concurrency limit of each queue of I/O-bound tasks.
+- Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is *drained*:
+  it finishes its tasks and exits.
 
 `sizing.py` chooses the size of I/O pools, and `staffing.py` starts and drains runners to match. Nothing here does I/O.
 Instructions are appended to the scheduler's list `out`, and decisions are logged with their reasons.
@@ -34,7 +43,7 @@ from quorate.executor.pools.staffing import Staffing
 from quorate.executor.task import Form, Limits, Resource, Sample, Status
 
 SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial values
-IO_PROCESSES_FIRST = 4
+IO_PROCESSES_INITIAL = 4
 STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
 RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # initial memory growth at which a source's runner is replaced
 ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
@@ -45,7 +54,14 @@ GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), f
 class Upkeep:
     """Owns the pools, one per source and form.
 
-    `workers` is the number of long tasks that may run concurrently in processes, unless `Limits.workers` overrides it.
+    Args:
+        labels: Classes each handler's tasks as short or long and CPU-bound or I/O-bound, and chooses their form.
+        handlers: The loaded handlers, by name.
+        log: Receives each decision and its reason.
+        out: Receives the instructions.
+        next_runner: Returns the number for a new runner.
+        workers: How many long tasks may run concurrently in processes, unless `Limits.workers` overrides it.
+        cores: The number of CPU cores.
     """
 
     def __init__(
@@ -92,7 +108,7 @@ class Upkeep:
                 pressure=self.pressure,
             )
             if form is Form.IO_PROCESS:
-                pool.processes = pool.slots = IO_PROCESSES_FIRST
+                pool.processes = pool.slots = IO_PROCESSES_INITIAL
             # A new version of a source starts with the size of the old one.
             for previous in [other for other in self.pools.values() if other.source.name == source.name]:
                 if previous.form is form:
@@ -130,7 +146,7 @@ class Upkeep:
             pool.slots = workers + 1  # the reserved slot is in addition to those for long tasks
         for pool, sizing in self._sizings.items():
             sizing.total_max = limits.loop_tasks_max if pool.form is Form.LOOP else limits.io_threads_max
-            sizing.bound()
+            sizing.bound()  # shrink the pool if it exceeds the new limit
         for pool in self.pools.values():
             if not pool.source.is_remote:
                 pool.reserve = max(1, min(pool.reserve, pool.slots - 1))
@@ -139,7 +155,10 @@ class Upkeep:
     def measured(
         self, pool: Pool, queue: HandlerQueue, samples: Sequence[Sample], count: int, timed_out: int, now: float
     ) -> bool:
-        """Record runs in an I/O pool, and return whether their queue's adaptive concurrency limit has changed."""
+        """Record finished runs in an I/O pool, and return whether their queue's concurrency limit has changed.
+
+        `count` runs have finished, and `samples` has the measurements of some of them. Other pools are ignored.
+        """
         sizing = self._sizings.get(pool)
         if sizing is None:
             return False
@@ -235,23 +254,26 @@ class Upkeep:
             for name, handler in list(self._handlers.items()):
                 pool = self.pools[handler.source, self._labels.form(name, "")]
                 if pool.is_warm:
+                    # `is_wanted` gives the pool one runner, and `is_used` gives it its full size.
                     pool.is_wanted = pool.is_used = True
 
     def tick(self, now: float) -> None:
         """Update reserves and sizes, drain surplus runners and kill stuck starts. Called every half second."""
         self.activate_needed_pools()
         for pool in self.pools.values():
-            if pool.arrivals.turn(now):
+            # `arrivals` measures, over successive time windows, how fast short and long work arrives.
+            has_window_ended = pool.arrivals.turn(now)
+            if has_window_ended:
                 self._reserve(pool, now)
-                # `arrivals` sees only the tasks that the executor has accepted. Add a bounded part of the backlog that
-                # waits outside it, so that the next reserve reflects that demand too.
-                for lane, outside in pool.outside.items():
-                    pool.arrivals.add(min(outside.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
+                # It sees only the tasks that the executor has accepted. Add the backlog that still waits outside the
+                # executor, up to `BUFFER_S` of work per slot, so that the next reserve reflects that demand too.
+                for lane, backlog in pool.outside.items():
+                    pool.arrivals.add(min(backlog.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
             sizing = self._sizings.get(pool)
             if sizing is not None and pool.is_wanted:
                 for decision, why in sizing.tick(now):
                     self._log.note(now, f"pool {pool.form}", decision, why)
-            self._staffing.shed(pool, now)
+            self._staffing.shed(pool, now)  # drain an idle runner if the pool has had too many for a while
             for runner in pool.runners.values():
                 if runner.state is RunnerState.STARTING and now - runner.started_s > STARTUP_S_MAX:
                     runner.state = RunnerState.DOOMED
@@ -265,11 +287,11 @@ class Upkeep:
             self._staffing.staff(pool, now)
             sizing = self._sizings.get(pool)
             if sizing is not None:
-                self._out += sizing.fit()
+                self._out += sizing.fit()  # the instructions that resize its runners
 
     @property
     def start_s(self) -> float:
-        """The time at which the next delayed runner start is due, or infinity if there is none."""
+        """The earliest time at which a pool's backoff after failed runner starts ends, or infinity without one."""
         return min((pool.start_at_s for pool in self.pools.values() if pool.failed_starts), default=math.inf)
 
     def forget(self, queues: Sequence[HandlerQueue]) -> None:
@@ -283,8 +305,8 @@ class Upkeep:
         before = pool.reserve
         pool.reserve = reserve(slots=pool.slots, short=pool.arrivals.short, long=pool.arrivals.long)
         if pool.source.is_remote and (pool.slots < 2 or not pool.arrivals.short):
-            # A remote worker gets no extra slot for the reserve, so one with two slots should be able to run two long
-            # tasks.
+            # Unlike a local process pool, a remote pool has no extra slot for the reserve. Keep no reserve if it would
+            # take the only slot, or if no short tasks arrive to use it.
             pool.reserve = 0
         if pool.reserve != before:
             self._log.note(

@@ -19,7 +19,7 @@ class _HandlerCounts:
 
     def __init__(self) -> None:
         self.started = self.done = self.failed = self.unmeasured = 0
-        self.runs, self.waits = Histogram(), Histogram()
+        self.runs, self.waits = Histogram(), Histogram()  # run times, and waits until a task is sent to a worker
 
 
 class RunTally:
@@ -47,8 +47,8 @@ class RunTally:
             # Spread all runs since the last sample evenly over the samples. The first `remainder` get one more.
             per_sample, remainder = divmod(counts.unmeasured, len(samples))
             for number, sample in enumerate(samples):
-                if times := per_sample + (number < remainder):
-                    counts.runs.add(sample.wall_s, times)
+                if weight := per_sample + (number < remainder):
+                    counts.runs.add(sample.wall_s, weight)
             counts.unmeasured = 0
 
     def done(self, handler: str, count: int) -> None:

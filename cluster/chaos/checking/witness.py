@@ -47,7 +47,7 @@ class Witness:
 def _read(location: str) -> Counter[int]:
     """Return how often each submit number occurs at `location`."""
     try:
-        if location.startswith((*SCHEMES, SQLITE)):
+        if location.startswith((*SCHEMES, SQLITE)):  # PostgreSQL or SQLite
             return Counter(_column(location))
         if location.startswith(("http://", "https://")):
             with urllib.request.urlopen(location, timeout=HTTP_TIMEOUT_S) as response:
@@ -63,9 +63,9 @@ def _read(location: str) -> Counter[int]:
 
 
 def _numbers(lines: Iterable[str]) -> Iterable[int]:
-    for number, line in enumerate(lines, 1):
+    for line_number, line in enumerate(lines, 1):
         if not line.strip().isdecimal():
-            raise ValueError(f"line {number} is {line[:80]!r}, but must be the sequence number of a submit")
+            raise ValueError(f"line {line_number} is {line[:80]!r}, but must be the sequence number of a submit")
         yield int(line)
 
 

@@ -1,11 +1,19 @@
-"""The state of a claimed task: its record, its guarantee (`Terms`), and the step that it is waiting for.
+"""The state that a node keeps for a task that needs a claim: its record, its guarantee, and its current step.
 
-A task is *claimed* when the ledger must agree to its run before it starts. `record_sorter.py` decides which tasks are.
+The *ledger* is the state that Raft replicates. It knows a task by its *key*, an integer ID, and a node by its
+*session*, a leased membership. A *claim* in the ledger gives one session the right to run a task, and starts a numbered
+*attempt*. A *mark* records that the task has finished, with any outcome.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *check* is a handler's function that reports whether an earlier attempt took effect. If the check keeps
-answering unknown, the task is *in doubt* until an operator decides.
+Retries and exactly-once tasks, among others, are claimed before they run (`record_sorter.py` has the rules). First runs
+of at-least-once tasks usually start without a claim. If the node loses the task's Kafka partition during such a run, it
+claims the task while it is running, so that the partition's next owner does not start it too.
+
+Two mechanisms deal with interrupted attempts:
+
+- The handler's *check* is a function that reports whether that attempt took effect. If the check keeps answering
+  unknown, the task is *in doubt* until an operator decides.
+- A task that was in flight during several node deaths is a *suspect*: it may be their cause. Before it is
+  dead-lettered for that, it runs *in isolation* from other suspects (`isolation.py`).
 """
 
 from __future__ import annotations
@@ -32,7 +40,8 @@ class Terms:
     Attributes:
         is_always_checked: Whether the check also runs before the first attempt (`check_when="always"`).
         settle_s: How long to wait before the check, so that an ended attempt's effect has become visible.
-        deaths_max: The task is dead-lettered after this many deaths of its node, the last while it ran alone.
+        deaths_max: The number of node deaths after which the task is dead-lettered. The last one must happen while the
+            task runs in isolation.
     """
 
     guarantee: Guarantee
@@ -51,7 +60,7 @@ class Record(NamedTuple):
         value: The record's bytes, from which copies are made.
         deaths: Node deaths that the task may have caused before this record was claimed.
         retry_of: The key of the dead task that an operator retried as this one, or 0.
-        last_harmless_attempt: The ledger shows that no attempt up to this one ended with a node death.
+        last_harmless_attempt: Attempts up to this number do not count as node deaths, according to the ledger.
     """
 
     task: Task
@@ -87,9 +96,9 @@ class State(enum.Enum):
     STORING_RETRY = "storing its retry"
     STORING_DEAD = "storing it as dead"
     MARKING = "being marked"
-    FAILING = "failing"
-    RELEASING = "releasing"
-    DOUBTING = "becoming doubted"
+    FAILING = "failing"  # the ledger is recording that the attempt failed
+    RELEASING = "releasing"  # the ledger is ending the claim, so that the task can be claimed again
+    DOUBTING = "becoming doubted"  # the ledger is recording that the task is in doubt
 
 
 class RunEnd(NamedTuple):
@@ -132,11 +141,11 @@ class ClaimedTask:
     is_partition_revoked: bool = False  # this node has lost the partition, so its next owner reads the record too
     is_stopped: bool = False  # while RUNNING: the run has been told to stop
     is_claiming: bool = False  # while RUNNING: the run started without a claim, and one is being requested
-    is_unwanted: bool = False  # it is being cancelled
-    is_orphaned: bool = False  # while RELEASING: the answer to this claim was lost
-    is_superseded: bool = False  # the run has no claim, and its attempt to get one was refused
+    is_unwanted: bool = False  # the task is being cancelled
+    is_orphaned: bool = False  # while RELEASING: the claim was granted but its answer was lost, so nothing ran
+    is_superseded: bool = False  # the claim that was requested during the run (`is_claiming`) was refused
     pending: RunEnd | bytes | None = None  # the failure or result of a run that ended before its claim was answered
-    duplicates: list[Record] = field(default_factory=list)  # further records of the key
+    duplicates: list[Record] = field(default_factory=list)  # further Kafka records of the same task
     history: deque[tuple[State, str]] = field(default_factory=lambda: deque(maxlen=HISTORY_MAX))
 
     @property
@@ -147,10 +156,11 @@ class ClaimedTask:
     def lost_attempts(self) -> int:
         """The number of this record's attempts that were lost because the node that had claimed them died.
 
-        These are the attempts that are neither known to be harmless nor were claimed by this process.
+        Of all attempts so far, two groups are ruled out: the early ones, which belong to previous records or are known
+        to be harmless, and those that this process claimed itself.
         """
-        known = max(self.record.after, self.record.last_harmless_attempt)
-        return max(0, self.attempt - known - self.claims) if self.is_recovered else 0
+        last_ruled_out = max(self.record.after, self.record.last_harmless_attempt)
+        return max(0, self.attempt - last_ruled_out - self.claims) if self.is_recovered else 0
 
     @property
     def may_have_run(self) -> bool:

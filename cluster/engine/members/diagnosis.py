@@ -52,7 +52,7 @@ def diagnose(nodes: Sequence[NodeView], machines: Sequence[MachineView], now: da
 def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
     """Find nodes that do not respond, are not ready or are disconnected, and a missing leader."""
     answered = {node.peer for node in nodes}
-    missing = {peer.peer: peer.name for node in nodes for peer in node.peers if peer.peer not in answered}
+    missing = {other.peer: other.name for node in nodes for other in node.peers if other.peer not in answered}
     for peer, name in sorted(missing.items()):
         yield Finding(
             is_wrong=True,
@@ -63,12 +63,12 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
         if not node.ready:
             why = node.why_not_ready or "see its log, or /readyz on its --probes address"
             yield Finding(is_wrong=True, about=node.name, sentence=f"the node is not ready: {why}")
-        for one in node.peers:
-            if one.peer in answered and not one.connected:
+        for other in node.peers:
+            if other.peer in answered and not other.connected:
                 yield Finding(
                     is_wrong=True,
                     about=node.name,
-                    sentence=f"the node is not connected to {one.name or one.peer} at {one.peer}: "
+                    sentence=f"the node is not connected to {other.name or other.peer} at {other.peer}: "
                     "check the network, firewalls and certificates",
                 )
     if nodes and not any(node.is_leader for node in nodes):
@@ -113,12 +113,12 @@ def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
 
 
 def _topics(machines: Sequence[MachineView]) -> Iterator[Finding]:
-    topics = sorted({topic for machine in machines for topic in machine.topics})
-    if topics:
+    problems = sorted({problem for machine in machines for problem in machine.topics})
+    if problems:
         yield Finding(
             is_wrong=True,
             about="Kafka",
-            sentence=f"{len(topics)} topics are missing or misconfigured, for example {topics[0]}: run `quorate topics` for details",
+            sentence=f"{len(problems)} topics are missing or misconfigured, for example {problems[0]}: run `quorate topics` for details",
         )
 
 
@@ -130,7 +130,7 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
 
     if machine.kafka_trouble:
         yield finding(f"the node cannot use Kafka: {machine.kafka_trouble}", is_wrong=True)
-    for source in machine.sources:
+    for source in machine.sources:  # lists only the sources that have a problem
         yield finding(f"cannot use the handlers from {source}", is_wrong=True)
     free, share = machine.disk_free_bytes, machine.disk_free_bytes / max(1, machine.disk_bytes)
     if free < DISK_FREE_MIN or share < DISK_SHARE_MIN:

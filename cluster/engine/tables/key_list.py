@@ -1,9 +1,9 @@
 """The list in which the order table (`task_order.py`) stores the task keys of one order key.
 
-Tasks that share an *order key* run one at a time, in the order of this list. A task's *key* is its integer ID. It is
-*unconfirmed* until Kafka is known to have the task, and *executed* once the task has finished.
+Tasks that share an *order key* run one at a time, in the order of this list. Below, *key* always means a task's integer
+ID. A key is *unconfirmed* until Kafka is known to have the task, and *executed* once the task has finished.
 
-It is packed into bytes, so that searching and copying it creates no Python objects.
+The list is packed into bytes, so that searching and copying it creates no Python objects.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-_KEY = struct.Struct("<q")  # a backward search is fastest if the first byte varies most
+_KEY = struct.Struct("<q")  # little-endian, because `rfind` is fastest if a key's first byte varies most
 
 AreExecuted = Callable[[Sequence[int]], Sequence[bool]]
 

@@ -1,8 +1,12 @@
-"""The flow thread's only input queue. Any thread may add to it, and adding never waits.
+"""The input queue of the *flow thread*, the one thread that owns a node's task queues and its tasks in flight.
 
-The flow thread is the one thread that owns a node's queues and its tasks in flight. The log scanner reads the task
-topic and puts `Scanned` batches here, which the flow thread adds to its in-memory *index* of unfinished tasks. The
-executor, which runs the tasks, reports their outcomes here.
+All input for that thread arrives here. Any thread may add an item, and adding never waits. The main producers are:
+
+- The *log scanner*, which reads the Kafka topic of tasks and puts `Scanned` batches here. The flow thread adds them to
+  its in-memory *index* of unfinished tasks.
+- The *executor*, which runs the tasks. It reports most results as `Outcome` objects. Tasks that simply returned None
+  have no result to report, so it passes only their *keys* (integer IDs) to `done`.
+- The readers of the Kafka topics for delayed tasks, which offer the tasks that have become due.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Outcome
 
 ITEMS_MAX = 1000  # per call of `take`
-SCANS_MAX = 24  # batches that the flow thread has not indexed yet
+SCANS_MAX = 24  # the log scanner pauses while this many of its batches are in the inbox
 
 
 class Signal(enum.Enum):
@@ -26,7 +30,7 @@ class Signal(enum.Enum):
 
 
 class DoneKeys(NamedTuple):
-    """Tasks that returned None. `run_s` has the run times of those that took a millisecond or more."""
+    """The keys of tasks that returned None. `run_s` has the run time by key, for runs of a millisecond or more."""
 
     keys: list[int]
     run_s: Mapping[int, float]
@@ -37,14 +41,21 @@ class PeerMessage(NamedTuple):
     data: bytes
 
 
-# `RawRecords` are due tasks from a delay tier, and a `RecordOrigin` revokes those of them that came from there.
-Item = LogEvent | PeerMessage | RawRecords | RecordOrigin | list[Outcome] | DoneKeys | Signal
+Item = (
+    LogEvent  # from the log scanner, such as `Scanned`
+    | PeerMessage  # from another node
+    | RawRecords  # delayed tasks that are now due
+    | RecordOrigin  # withdraws the due tasks that were offered from this partition: start no more of them
+    | list[Outcome]  # from the executor
+    | DoneKeys  # from the executor
+    | Signal
+)
 
 
 class FlowInbox:
     """An unbounded queue. Only the log scanner is throttled: it reads no more from Kafka while `has_room` is false.
 
-    The flow thread sets `is_index_full`.
+    The flow thread sets `is_index_full` while its index uses too much memory, which also pauses the scanner.
     """
 
     def __init__(self) -> None:
@@ -62,7 +73,7 @@ class FlowInbox:
         return self._scans_put - self._scans_taken < SCANS_MAX and not self.is_index_full
 
     def ran(self, run_times: list[tuple[int, float]]) -> None:
-        """Keep run times by task key. The executor calls this just before `done`, on the same thread."""
+        """Keep `(key, seconds)` pairs for the next `done`, which the executor calls next, on the same thread."""
         self._run_s = dict(run_times)
 
     def done(self, keys: list[int]) -> None:

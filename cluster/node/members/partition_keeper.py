@@ -1,16 +1,21 @@
-"""Gets this node its share of the Kafka partitions, and tells its consumers which partitions to read.
+"""Gets this node its share of the Kafka partitions, and tells its consumers (the *readers*) which ones to read.
 
-Partitions are not assigned by Kafka's consumer groups, but by a *partitions table* in the ledger, the state that Raft
-replicates (`KeyService`). The table assigns *numbers*: number N stands for partition N of the task topic and of every
-topic for delayed tasks. A voting node volunteers in the table, and receives a *grant* for each number that it owns. The
-grant's *epoch* increases whenever the number gets a new owner.
+Quorate does not use Kafka's consumer groups to assign partitions. It uses a *partitions table* in the ledger, the state
+that Raft replicates, which this node accesses through `KeyService`. The table assigns partition *numbers*: the owner of
+number 3 reads partition 3 of the task topic and of every topic for delayed tasks.
 
-The table knows a node by its *session*, a numbered registration that stays open while the node renews its *lease*.
+The table knows a node by its *session*, a numbered registration that stays open while the node renews its lease.
+`NOBODY` stands for no session. A partition number passes through a node as follows:
+
+1. The node *volunteers*: it tells the table that its session can own partitions. Only Raft voters do this.
+2. The table gives the session a *grant* for the number, and the readers start. Each new grant of a number has a higher
+   *epoch*.
+3. When the table wants to move the number to another node, it flags the grant as `is_leaving`.
+4. The node *hands over*: its readers finish their work on the number, and it then releases the number in the table.
 
 This module's thread wakes on every change of the table. It asks `NodeGrants` what to do, passes the grants to the
-consumers (the *readers*), and proposes the next change to the table. To *hand over* a number, the readers finish their
-work on it, and the thread then releases it in the table. The thread never blocks, so a handover takes only two Raft
-commands plus the readers' own work.
+readers, and proposes the next change to the table. The thread never blocks, so a handover takes only two Raft commands
+plus the readers' own work. A second thread, `OwnerWatch`, lets the leader take partitions away from dead nodes.
 
 Grants are read from the local replica of the ledger. A replica that has a grant also has everything that the previous
 owner recorded about its tasks before the release, so a reader can start immediately.
@@ -110,6 +115,7 @@ class PartitionKeeper:
         self._is_stopping = True
         self._wake.set()
         started = time.monotonic()
+        # `state.sessions` lists the sessions that still volunteer or own a number.
         while self._thread.is_alive() and (self._assigned or self._keys.session in self._table.state.sessions):
             waited_s = time.monotonic() - started
             lacks_quorum = self.is_cut_off or not self._has_quorum(self._keys.linked())
@@ -130,11 +136,13 @@ class PartitionKeeper:
 
     @property
     def has_drained(self) -> bool:
-        """Whether this node has finished handing over. It may keep numbers that no undrained node can take."""
+        """Whether a drain of this node has finished. The node may keep numbers if all other nodes are drained too."""
         session, state = self._keys.session, self._table.state
         volunteer = state.volunteers.get(session or NOBODY)
         if volunteer is None or not volunteer.is_drained:
+            # The table does not list this node as a drained volunteer, so it is done only if it has left altogether.
             return not self._assigned and session not in state.sessions
+        # A drained volunteer is done when its readers have only numbers that it still owns, and none is about to move.
         owned = {number: each for number, each in enumerate(state.numbers) if each.session == session}
         return owned.keys() >= self._assigned.keys() and not any(each.is_leaving for each in owned.values())
 
@@ -145,7 +153,7 @@ class PartitionKeeper:
 
     @property
     def trouble(self) -> str:
-        """Why this node is not ready, or "". A missing quorum is not a reason, because it is not this node's fault."""
+        """Why this node is not ready for tasks, or "". A missing quorum is not its fault, and is not reported."""
         session = self._session()
         if session in (NOBODY, self._fully_assigned_session) or self._is_drained or not self._may_own():
             return ""
@@ -195,8 +203,8 @@ class PartitionKeeper:
         command = self._node_grants.step(state, node, released, now)
         self._assign(self._node_grants.grants, released)
         if command is None:
-            # Is a number meant for this session, but still owned by another?
-            expects_more = any(each.target == node.session != each.session for each in state.numbers)
+            # A number's `target` is the session that should own it, and its `session` is the current owner.
+            expects_more = any(each.target == node.session and each.session != node.session for each in state.numbers)
             if node.session in state.volunteers and not expects_more:
                 self._fully_assigned_session = node.session
         elif may_propose:
@@ -218,10 +226,12 @@ class PartitionKeeper:
             return
         for reader in self._readers:
             reader.assign(grants)
-        old, new = ({(number, grant.epoch) for number, grant in each.items()} for each in (self._assigned, grants))
+        old = {(number, grant.epoch) for number, grant in self._assigned.items()}
+        new = {(number, grant.epoch) for number, grant in grants.items()}
         self._assigned = grants
         if old != new:
-            gained, ended = ({number for number, _ in each} for each in (new - old, old - new))
-            changes = (grants, gained, ended & released, ended - released)
-            formatted = (",".join(map(str, sorted(numbers))) or "-" for numbers in changes)
+            gained = {number for number, _ in new - old}
+            ended = {number for number, _ in old - new}
+            handed_over, lost = ended & released, ended - released
+            formatted = (",".join(map(str, sorted(numbers))) or "-" for numbers in (grants, gained, handed_over, lost))
             _log.info("partitions_changed owned=%s gained=%s handed_over=%s lost=%s", *formatted)

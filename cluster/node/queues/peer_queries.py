@@ -21,11 +21,14 @@ from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.errors import ExecutorError
 
 QUERIES_MAX = 100  # further ones are dropped, and their senders report an incomplete list
-REPLY_S = 2.0
+REPLY_WAIT_S_MAX = 2.0
 
 
 class PeerQueries:
-    """Sends and answers queries. Thread-safe. `address` is this node's peer address; `answer` builds its reply."""
+    """Sends and answers queries. Thread-safe.
+
+    `address` is this node's peer address, and `answer` builds its reply. `failed` is called if a thread dies.
+    """
 
     def __init__(
         self, address: str, keys: KeyService, answer: Callable[[Query], Reply], failed: Callable[[BaseException], None]
@@ -50,7 +53,7 @@ class PeerQueries:
 
     def ask(self, query: Query, timeout_s: float) -> dict[str, Reply]:
         """Return the replies by peer address, including this node's. Nodes that do not reply in time are omitted."""
-        deadline = time.monotonic() + min(timeout_s, REPLY_S)
+        deadline = time.monotonic() + min(timeout_s, REPLY_WAIT_S_MAX)
         number, peers = secrets.randbits(60), self._keys.linked() - {self._address}
         inbox = self._replies[number] = queue.SimpleQueue()
         try:

@@ -1,12 +1,16 @@
-"""The records of `<prefix>.cluster`, which say which cluster owns the topics of a prefix.
+"""Encodes and reads the Kafka records that say which cluster owns a set of topics.
 
-A record counts only if it names the offset of the record that counted before it. So when two clusters take the topics
-at the same time, one wins and all readers agree which. A cluster also writes a record when its nodes change.
+A cluster's topics share a name prefix. One of them, `<prefix>.cluster`, holds the owner records. A cluster writes one
+when it takes over the topics, and whenever its nodes change.
+
+The records work like a compare-and-swap. Each has a field `after`, with the offset of the latest valid record that its
+writer saw. A record is valid only if no other valid record was written in between. So when two clusters take over at
+the same time, the first record wins, and all readers ignore the second.
 
 A cluster's *ledger* is the state that it replicates with Raft, which issues task keys (IDs) and records their outcomes.
-If the ledger is lost, a new one takes the topics over.
+If the ledger is lost, the nodes start a new one. This counts as a new cluster, which takes over the topics.
 
-A record is a msgpack map. Version 0.2 wrote `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
+A record is a msgpack map. Version 0.2 wrote only `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
 """
 
 from __future__ import annotations
@@ -21,10 +25,13 @@ NOBODY = -1  # the `after` of the first record
 
 
 class LedgerLoss(NamedTuple):
-    """What a new ledger found when it took over used topics at `at_ms`.
+    """What is known about the tasks of a lost ledger.
 
-    Keys under `below` came from an earlier ledger. `queued` lists ranges of keys as `first, stop, ...`, ascending. They
-    cover every task that was still queued, and possibly more.
+    Attributes:
+        at_ms: When the new ledger took over the topics.
+        below: All keys less than this were issued by an earlier ledger.
+        queued: The bounds of half-open key ranges, in ascending order: `(3, 5, 9, 10)` means the keys 3, 4 and 9. The
+            ranges cover every task that was still queued, and possibly more.
     """
 
     at_ms: int
@@ -47,7 +54,9 @@ class Owner(NamedTuple):
     nodes: tuple[str, ...] = ()  # the addresses of its nodes; empty if version 0.2 wrote the record
     host: str = ""  # the machine that they are on, if they are loopback addresses
     loss: LedgerLoss | None = None
-    unique_since_ms: int = 0  # older history may be about other tasks: a takeover by version 0.2 could reuse keys
+    # The time of the last takeover by version 0.2, or 0. That version could issue old keys again, so in task history
+    # from before this time, the same key may refer to a different task.
+    unique_since_ms: int = 0
 
 
 def encode_owner(
@@ -69,18 +78,18 @@ def encode_owner(
 
 
 def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
-    """Return the owner according to these offsets and values, in order, or None if the topics have no owner."""
+    """Return the current owner, or None, given the `(offset, value)` of each record in the order of the topic."""
     owner: Owner | None = None
     for offset, value in records:
         try:
             fields = msgpack.unpackb(value)
         except Exception:  # msgpack raises several unrelated classes
             continue
+        last_valid_offset = NOBODY if owner is None else owner.offset
         match fields:
-            case {"cluster": str(cluster), "node": str(node), "at_ms": int(at_ms), "after": int(after)} if after == (
-                NOBODY if owner is None else owner.offset
-            ):
-                owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
+            case {"cluster": str(cluster), "node": str(node), "at_ms": int(at_ms), "after": int(after)}:
+                if after == last_valid_offset:
+                    owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
     return owner
 
 
@@ -90,11 +99,11 @@ def _with_details(owner: Owner, fields: Mapping[str, Any], before: Owner | None)
         case {"nodes": list(nodes), "host": str(host)}:
             owner = owner._replace(nodes=tuple(map(str, nodes)), host=host)
     if before is not None:
-        # Another cluster that lists no nodes runs version 0.2, so keys are unique only from its takeover on.
-        is_same = before.cluster == owner.cluster
+        is_takeover = before.cluster != owner.cluster
+        is_version_0_2 = not owner.nodes  # later versions always list their nodes
         owner = owner._replace(
-            loss=before.loss if is_same else None,
-            unique_since_ms=before.unique_since_ms if is_same or owner.nodes else owner.at_ms,
+            loss=None if is_takeover else before.loss,
+            unique_since_ms=owner.at_ms if is_takeover and is_version_0_2 else before.unique_since_ms,
         )
     match fields:
         case {"loss": [int(at_ms), int(below), list(queued), *_]} if all(type(bound) is int for bound in queued):

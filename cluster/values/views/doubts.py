@@ -1,4 +1,4 @@
-"""The results of operator calls about tasks in doubt and possible double effects.
+"""The results of operator calls about tasks whose side effect may be missing or may have happened twice.
 
 Before a node runs an exactly-once task, it *claims* the task for its *session*, the period in which it holds a lease
 from the Raft group. If a run is interrupted, the handler's *check* is asked whether the task's effect happened.
@@ -15,8 +15,8 @@ from quorate.cluster.values.views.dead import AttemptView
 class DoubtView:
     """A task in doubt: its check could not determine whether its effect happened.
 
-    `handler`, `kind`, `arguments`, `submitted_ms` and `attempts` are set only with `with_tasks=True`, and only if the
-    task's record is found in Kafka in time.
+    `handler`, `kind`, `arguments`, `submitted_ms` and `attempts` are set only by `Client.doubts(with_tasks=True)`, and
+    only if the task's record is found in Kafka in time.
 
     Attributes:
         key: The task's key.

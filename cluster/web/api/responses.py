@@ -22,7 +22,7 @@ class ErrorCode(NamedTuple):
     meaning: str
 
 
-ERRORS = {  # the codes of `Submitted` are among them
+ERRORS = {  # by error code; includes the values of `Submitted.code`
     "invalid": ErrorCode(400, "The request, an option or the arguments are invalid"),
     "unauthenticated": ErrorCode(401, "The token is missing or unknown"),
     "permission-denied": ErrorCode(403, "The role, `Origin` or `Host` is not permitted"),
@@ -66,11 +66,11 @@ def submit_response(answer: Submitted) -> Response:
     """Return the key of a stored task, or the reason why it was not stored."""
     if answer.error is None:  # `was_bound` means that the idempotency key already had a task
         return json_response({"key": str(answer.key), "is_new": not answer.was_bound}, 200 if answer.was_bound else 201)
-    key = {"key": str(answer.key)} if answer.key else {}  # an attempt that timed out may have stored the task
+    details = {"key": str(answer.key)} if answer.key else {}  # an attempt that timed out may have stored the task
     if answer.code == "resource-exhausted":
-        return error_response(answer.code, answer.error, retry_after_s=answer.retry_after_s, **key)
+        return error_response(answer.code, answer.error, retry_after_s=answer.retry_after_s, **details)
     if answer.code == "unavailable":
-        return error_response(answer.code, answer.error, **key)
+        return error_response(answer.code, answer.error, **details)
     return error_response(answer.code if answer.code in ERRORS else "invalid", answer.error)
 
 

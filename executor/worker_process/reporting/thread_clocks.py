@@ -59,16 +59,16 @@ class ThreadClocks:
 
     def since(self, start: Clocks) -> Clocks:
         """Return the times elapsed since `start`, excluding any preemption during this reading."""
-        ended_s = wall_s = time.perf_counter()
+        ended_s = reading_started_s = time.perf_counter()
         cpu_s = time.thread_time()
         for _ in range(READINGS_MAX):
             run_queue_s = self._run_queue_s()
-            read_s = time.perf_counter()
-            if read_s - wall_s < SLOW_READING_S:
+            reading_ended_s = time.perf_counter()
+            if reading_ended_s - reading_started_s < SLOW_READING_S:
                 break
-            wall_s = read_s  # that reading was slow, so the thread may have been preempted; read again
-        # The slow readings are taken to be a wait for a core. It came after the end, so it does not count.
-        run_queue_s -= wall_s - ended_s
+            reading_started_s = reading_ended_s  # it was slow, so the thread may have been preempted; read again
+        # Assume that the slow readings were spent waiting for a core. That wait came after `ended_s`, so subtract it.
+        run_queue_s -= reading_started_s - ended_s
         return Clocks(ended_s - start.wall_s, cpu_s - start.cpu_s, max(0.0, run_queue_s - start.run_queue_s))
 
     def close(self) -> None:
