@@ -30,7 +30,7 @@ from quorate.cluster.client.submit_errors import accepted
 
 ONE_KEY_TASKS = 1000  # tasks that share one order key
 CALL_TASKS = 10_000  # tasks per submit call
-WITHIN_S = 1800.0
+TIMEOUT_S = 1800.0
 SETTINGS = {"QUORATE_CACHE_MB": "8", "QUORATE_MAX_BACKLOG_S": "1000000"}
 UNITS = {"bytes_per_key": "B"}
 
@@ -40,7 +40,7 @@ def submit(client: Client, order_keys: list[str]) -> list[int]:
     task, keys = new_task(HANDLER, ()), list[int]()
     for first in range(0, len(order_keys), CALL_TASKS):
         tasks = [replace(task, order_key=order_key) for order_key in order_keys[first : first + CALL_TASKS]]
-        keys += (answer.key for answer in accepted(client.submit_tasks(tasks, WITHIN_S)))
+        keys += (answer.key for answer in accepted(client.submit_tasks(tasks, TIMEOUT_S)))
     return keys
 
 
@@ -48,7 +48,7 @@ def drain_per_s(client: Client, keys: list[int]) -> float:
     """Resume the handler, wait for these tasks, and return the tasks per second."""
     started = time.perf_counter()
     client.resume(f"handler:{HANDLER}")
-    done = client.group(keys).wait(WITHIN_S).done
+    done = client.group(keys).wait(TIMEOUT_S).done
     if done != len(keys):
         raise RuntimeError(f"only {done} of {len(keys)} tasks succeeded")
     return done / (time.perf_counter() - started)

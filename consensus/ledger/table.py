@@ -44,8 +44,9 @@ class Table(Protocol):
     randomness or I/O.
 
     Two optional attributes support rolling upgrades. While `is_unused` is true, the table is left out of snapshots, so
-    that a version without the table can still read them. Once `protocol_min` is raised, peers that speak only an older
-    link protocol are disconnected and refused; see `KeyService.peer_protocols`.
+    that a version without the table can still read them. `protocol_min` is the oldest version of the node-to-node
+    protocol that the table allows. When it increases, peers that speak only older versions are disconnected and
+    refused; see `KeyService.peer_protocols`.
     """
 
     @property

@@ -3,10 +3,15 @@
 All I/O goes through the given `send` function and snapshot store. `next_index` and `match_index` belong to pysyncobj,
 the Raft library, and are keyed by its node objects. pysyncobj computes the commit index from `match_index`.
 
-Entries are pipelined: `next_index` advances when they are sent, and moves back only when a follower reports a mismatch
-(E1). The number of messages in flight is bounded. A follower that needs entries that are no longer in memory gets a
-snapshot in chunks. While its window is full, it gets one probe per heartbeat instead of a busy loop of empty messages
-(E3).
+Entries are pipelined: the leader advances `next_index` as it sends them, and may have `UNANSWERED_MAX` appends in
+flight to each follower. If a follower reports a *mismatch*, meaning that an append does not fit onto its log, the
+leader *goes back*: it lowers `next_index` and sends again from there (E1).
+
+A follower that needs entries that are no longer in memory gets a snapshot in chunks. While the leader has to wait for
+chunks to be acknowledged, it sends only one empty message, a *probe*, per heartbeat (E3).
+
+A follower that may have lost acknowledged entries, for example with its disk, must *catch up*: receive all committed
+entries again. Each of its answers to an append says whether it has.
 
 IDs such as E1 refer to docs/develop/consensus.md.
 """
@@ -31,10 +36,12 @@ BATCH_ENTRIES_MAX = 512
 class MessageNumbers:
     """Numbers a leader's messages, so that each answer can be matched to its message.
 
-    Each message has the term and an increasing number, and the answer returns both. An answer from another term is
-    dropped (A3). So is an answer to a message from an earlier connection, because the follower may have lost power
-    since. Once the leader has gone back after a mismatch, it ignores mismatches for messages that it sent before that.
-    They are stale, and would make it resend the same entries repeatedly (E1).
+    Each message has the term and an increasing number, and the answer echoes both. Three kinds of answers are stale:
+
+    - An answer from another term (A3).
+    - An answer to a message that was sent on an earlier connection, because the follower may have lost power since.
+    - A mismatch for a message that was sent before the leader last went back. Going back again for each of these would
+      resend the same entries repeatedly (E1).
     """
 
     sent: int = 0
@@ -101,8 +108,8 @@ class Replication:
         self.numbers = MessageNumbers()
         self._chunk_bytes = chunk_bytes
         self._transfers: dict[Any, Transfer] = {}
-        self._round_messages: dict[int, dict[str, Any]] = {}
-        self._caught_up: set[Any] = set()  # followers that report having every entry that they ever acknowledged
+        self._round_messages: dict[int, dict[str, Any]] = {}  # the appends built since `begin_round`
+        self._caught_up: set[Any] = set()  # followers that have reported on this connection that they have caught up
 
     def begin(self) -> None:
         self.numbers.begin()
@@ -123,7 +130,7 @@ class Replication:
             self.next_index[node] = last_index(self._log) + 1
 
     def include(self, node: Any) -> None:
-        """Start tracking a new member. Entries that it acknowledged as a learner still count."""
+        """Start tracking a new member. Entries that it acknowledged earlier, as a non-voting node, still count."""
         self.next_index.setdefault(node, last_index(self._log) + 1)
         self.match_index.setdefault(node, 0)
 
@@ -136,7 +143,8 @@ class Replication:
     def missing_entries(self, node: Any) -> int | None:
         """Return how many entries a node lacks, or `None` if it has not reported that it has caught up.
 
-        Until then it does not vote normally, so adding it could leave the group unable to elect a leader.
+        A node that has not caught up votes only for a candidate that every member would elect. Making it a voter could
+        therefore leave the group unable to elect a leader.
         """
         return last_index(self._log) - self.match_index[node] if node in self._caught_up else None
 
@@ -145,9 +153,10 @@ class Replication:
         self._round_messages.clear()
 
     def send_to(self, node: Any, *, term: int, commit_index: int, beat: bool, now: float) -> None:
-        """Send `node` the entries that it lacks, as far as its window allows.
+        """Send `node` the entries that it lacks, until `UNANSWERED_MAX` appends are in flight.
 
-        If no entries are sent, send a heartbeat if `beat` is true, and otherwise only the commit index.
+        If no entries are sent, send an empty append. When a heartbeat is due (`beat`), the follower must answer it.
+        Otherwise the append is *quiet*: it only updates the commit index, and is not answered.
         """
         if node not in self.next_index:
             return
@@ -190,7 +199,7 @@ class Replication:
         if message["success"]:
             self.match_index[node] = max(self.match_index[node], next_index - 1)
             self.next_index[node] = max(self.next_index[node], next_index)
-        elif message["reset"] and self.numbers.may_go_back(node.id, echo):
+        elif message["reset"] and self.numbers.may_go_back(node.id, echo):  # "reset" reports a mismatch
             self.next_index[node] = max(next_index, self.match_index[node] + 1)
 
     def needs_new_snapshot(self) -> bool:
@@ -201,7 +210,7 @@ class Replication:
         self, next_index: int, term: int, commit_index: int, *, quiet: bool, empty: bool = False
     ) -> dict[str, Any]:
         """Return the append that starts at `next_index`, reusing this round's message if there is one."""
-        cache_key = -next_index if empty else next_index  # the sign separates heartbeats from appends with entries
+        cache_key = -next_index if empty else next_index  # the sign separates empty appends from those with entries
         message = self._round_messages.get(cache_key)
         if message is None:
             message = self._round_messages[cache_key] = {
@@ -235,11 +244,12 @@ class Replication:
         for message in messages:
             stamped = {**message, "term": term, "number": self.numbers.next()}
             if not self._send(node.id, stamped):
-                transfer.sent = min(transfer.sent, message["offset"])
+                transfer.sent = min(transfer.sent, message["offset"])  # continue from this chunk next time
                 break
 
 
 def _batch_from(log: Log, start: int) -> list[LogEntry]:
+    """Return the entries for one append. `start` is a position in the in-memory log, not a Raft index."""
     entries: list[LogEntry] = []
     size = 0
     for position in range(start, min(len(log), start + BATCH_ENTRIES_MAX)):

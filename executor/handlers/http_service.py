@@ -5,7 +5,7 @@ the body itself, and several as an array. The response body is the task's result
 
 | Header | Value |
 |---|---|
-| `Idempotency-Key` | The same in every attempt of a task, and the same that `checks.http` uses |
+| `Idempotency-Key` | Identifies the task, and is the same in every attempt. `checks.http` uses this value too |
 | `Quorate-Attempt` | The attempt number |
 | `Quorate-Time-Left` | Seconds until the request times out |
 | `traceparent` | The trace in which the task was submitted, if any |

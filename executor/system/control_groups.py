@@ -55,7 +55,7 @@ class ControlGroups:
         self._memory_directories: list[tuple[Path, _MemoryFiles]] = []  # both versions
         self._v1_cpu_directories: list[Path] = []
         for controllers, root, mount_point in map(_parse_mount, mounts):
-            # All controllers of one mount share a hierarchy, so only the first list is used.
+            # All controllers of one mount share a hierarchy, so these lists are equal and the first is used.
             hierarchies = [
                 list(_group_and_parents(root, mount_point, group_by_controller[name]))
                 for name in sorted(controllers & group_by_controller.keys())

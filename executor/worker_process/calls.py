@@ -3,9 +3,15 @@
 `Calls.find` caches the lookup for each handler and kind. A call that cannot be made, because of an unknown name or
 undecodable arguments for example, raises `InvalidCall` with a message for the submitter.
 
-A *kind* is an optional name for a subset of a handler's tasks that is measured separately. A *check* is a function that
-tells whether a task's effect has already happened; it is called like a handler. A *submitted function* is a plain
-function that was passed to `Executor.submit`. A `Fault` holds the facts about a failure that the retry policy needs.
+A task names its function, which is one of the following:
+
+- A *handler*, which was loaded when the worker started. A *foreign* handler is in another language, such as Java or C.
+- A handler's *check*, which tells whether a task's effect has already happened.
+- A *submitted function*, which was passed to `Executor.submit` and need not be declared with `@handler`. The node
+  *announces* its module to the worker before it sends the task.
+
+A task may also have a *kind*, which names a subset of the handler's tasks whose run times are measured separately. A
+`Fault` holds the facts about a failure that the retry policy needs.
 """
 
 from __future__ import annotations
@@ -40,12 +46,12 @@ TRACEBACK_CHARS_MAX = 16_000
 CACHED_CALLS_MAX = 10_000  # bounds the cache, because submitters can choose any kind
 NO_ARGUMENTS = encode_arguments((), {})
 CLASSES_MAX = 16  # class names reported per error
-FINAL = Fault(is_final=True)  # for a call that cannot be made, so a retry would not help
+_NO_RETRY = Fault(is_final=True)  # for a call that cannot be made
 # Leading traceback frames from these modules are omitted. asyncio is included because it runs the coroutines.
 _INTERNAL_MODULES = ("quorate.executor.worker_process.", "asyncio.")
 _NO_KWARGS: Mapping[str, Any] = {}
 
-Interrupt = type[TimeLimitExceeded] | type[TaskCancelled]
+Interrupt = type[TimeLimitExceeded] | type[TaskCancelled]  # an exception raised in a running task to stop it
 
 
 class InvalidCall(Exception):
@@ -71,9 +77,12 @@ class UnfinishedWork(InvalidCall):
 class HandlerCall:
     """The state that all tasks with the same handler and kind share.
 
-    `is_plain` means that the handler is synchronous and has no context and no time limit. `interrupt` is set for a
-    foreign handler, such as one in Java or C, in which no Python exception can be raised. `pace` decides which runs are
-    measured.
+    Attributes:
+        interrupt: The function that stops a foreign handler, in which no Python exception can be raised. It is `None`
+            for a Python handler.
+        is_plain: Whether the handler is synchronous, takes no `context` argument and has no time limit.
+        pace: Decides which runs are measured.
+        types: Converts arguments to the annotated types of their parameters.
     """
 
     def __init__(self, registered: RegisteredHandler, handler: str) -> None:
@@ -96,19 +105,20 @@ class HandlerCall:
         return self.function(*args, **kwargs)
 
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
-        """Return the call's arguments, which stay encoded for a foreign handler. Raises `InvalidCall`."""
+        """Return a task's arguments: decoded for Python, but encoded for a foreign handler. Raises `InvalidCall`."""
         if self.interrupt is not None:
             # A foreign handler gets the plain msgpack data, without the time zone names that may accompany it.
             return (split_zones(context.fields[ARGUMENTS])[0], context), _NO_KWARGS
         return self.arguments(context.fields[ARGUMENTS], context.make)
 
     def arguments(self, encoded: bytes, context: Callable[[], Context]) -> tuple[list[Any], dict[str, Any]]:
-        """Decode the arguments and add the context if the function takes one. Raises `InvalidCall`."""
+        """Decode a Python handler's arguments, and add `context()` if it takes a context. Raises `InvalidCall`."""
         args, kwargs = ([], {}) if encoded == NO_ARGUMENTS else self._decoded(encoded)
         if self.registered.wants_context:
             if not self._has_context(args, kwargs):
                 self._add_context(args, kwargs, context())
-            elif self.registered.is_declared:  # only a function without `@handler` may get its own `context`
+            elif self.registered.is_declared:
+                # A submitter may pass a value for `context` only to a function that is not declared with `@handler`.
                 raise InvalidCall(
                     f"{self.handler}: the 'context' argument is supplied by the worker; do not pass it when you submit "
                     "the task"
@@ -192,7 +202,7 @@ class Calls:
 
     def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:
         self._handlers = handlers
-        self._is_worker = is_worker  # elsewhere the database connections belong to the caller, such as a test
+        self._is_worker = is_worker
         self._functions = SubmittedFunctions()
         self._cache: dict[tuple[str, str], HandlerCall] = {}
 
@@ -210,6 +220,8 @@ class Calls:
         call = self._cache.get((handler, kind))
         if call is None:
             call = HandlerCall(self._registered(handler), handler)
+            # Only a worker process closes Django's database connections. If a task runs in the caller's process, such
+            # as in a test, the connections belong to the caller.
             if self._is_worker:
                 call.function = closing_connections(call.function, is_async=call.is_async)
             if len(self._cache) >= CACHED_CALLS_MAX:
@@ -236,8 +248,9 @@ class Calls:
 def result_bytes(name: str, value: object) -> bytes | None:
     """Encode a handler's return value, or return `None` for `None`.
 
-    A value that cannot be encoded does not fail the task, because the handler has had its effect. Raises
-    `UnfinishedWork` if the value shows that the effect has not happened yet.
+    A value that cannot be encoded does not fail the task, because the handler has already done its work. It is replaced
+    by a placeholder that raises `ValueLost` when it is decoded. If the value is work that has not run yet, such as a
+    list of coroutines, `UnfinishedWork` is raised instead.
     """
     if value is None:
         return None
@@ -262,7 +275,7 @@ def describe_failure(
 ) -> tuple[Status, str, str | None, Fault | None]:
     """Return the status, message, traceback and fault of a task that raised `error`.
 
-    `why` is the interrupt that the task received, if any.
+    `encoded` holds the task's arguments. If the worker stopped the task, `why` is the exception class that it used.
     """
     match error:
         case LeaseNotHeld():
@@ -272,10 +285,11 @@ def describe_failure(
         case UnknownHandler():  # another node, or a newer worker, may know it
             return Status.UNKNOWN_HANDLER, _error_text(str(error)), None, None
         case InvalidCall():
-            return Status.FAILED, _error_text(str(error)), None, FINAL
+            return Status.FAILED, _error_text(str(error)), None, _NO_RETRY
     mismatch = call.mismatch(error, encoded) if call is not None else None
     if mismatch is not None:
-        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))  # retried, as another version may accept them
+        # `MISFIT` makes the retry policy try again, because another version of the handler may accept the arguments.
+        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))
     if why is TimeLimitExceeded:
         limit_s = call.timeout_s if call is not None else None
         text = f"handler {name!r} ran longer than its timeout_s of {limit_s}"

@@ -1,13 +1,15 @@
-"""The entry point of a worker process, which the fork server calls after forking.
+"""The entry point of a worker process. The node's fork server, a helper process, calls `main` after forking.
 
-Signals, streams and the side thread are set up first, so that the process survives whatever user modules do on import.
-The worker then loads its handlers, runs the start hooks and sends its hello. At shutdown, started tasks finish and are
-reported, and then the stop hooks run.
+The worker shares two sockets and some memory with the node:
 
-The *fork server* is the node's helper process for forking. The *side thread* serves the `control` socket, which carries
-commands and heartbeats; the `data` socket carries tasks and results. The *hello* tells the node which handlers were
-loaded. The *form* is the object that runs the tasks: one at a time, in threads or in an event loop. The `SlotTable` is
-shared memory from which the node sees which tasks are running.
+- The `data` socket carries tasks and results. The tasks are run by the worker's *form*, an object that runs them either
+  one at a time, in threads or in an event loop.
+- The `control` socket carries commands and heartbeats. It is served by the *side thread*, which never runs a task.
+- The `SlotTable` is shared memory in which the node sees which tasks are running.
+
+Signals, output capture and the side thread are set up first, so that the process survives whatever user modules do on
+import. The worker then loads its handlers, runs the start hooks, and sends a *hello* message that lists the handlers.
+At shutdown, started tasks finish and are reported, and then the stop hooks run.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot
 
 
 def main(spec: WorkerSpec) -> int:
-    """Run the worker until the node releases it, and return the exit status."""
+    """Run the worker until the node stops it or is gone, and return the exit status."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _ignore_signal)
     faulthandler.enable()  # if C code crashes the process, the stacks go to the real stderr
@@ -67,36 +69,38 @@ def main(spec: WorkerSpec) -> int:
     output = Output(None if spec.log is None else TaskLines(spec.log))
     output.install()
     task_log, failures = TaskLog(output), FailureReports(output)
-    side = SideThread(control, failures.report)
+    side_thread = SideThread(control, failures.report)
     try:
         handlers = load(spec.source)
-        task_log.join()  # adapts log capture to any logging configuration in the handler modules
+        # `join` does not wait. It installs log capture alongside any logging that the handler modules have configured.
+        task_log.join()
         services = Services(
             data=data,
             table=table,
             calls=Calls(handlers, is_worker=True),
             results=ResultSender(data, failures),
             output=output,
-            side=side,
+            side=side_thread,
             leases=LeaseWatch(table),
             fork_guard=ForkGuard((data, control), on_fork=task_log.after_fork),
         )
         form = _form(spec, services)
-        # Async hooks run in the handlers' event loop. A threaded worker has no such loop.
-        wait_for = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
-        _run_start_hooks(wait_for)
+        # Async hooks run in the same event loop as the handlers. A threaded worker has none, so each gets a new loop.
+        run_awaitable = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
+        _run_start_hooks(run_awaitable)
         close_connections()  # any Django database connections that the imports or hooks opened
         task_log.join()  # again, because the hooks may have configured logging
     except HandlerLoadError as error:
-        side.post_last(["refused", clean(str(error))], LOAD_ERROR_SEND_S)
+        side_thread.post_last(["refused", clean(str(error))], LOAD_ERROR_SEND_S)
         return 1
     declared = [each.declaration.to_fields() for each in handlers.values()]
-    side.attach(form, services.drain, ["hello", PROTOCOL, spec.form.value, declared])
+    hello: list[object] = ["hello", PROTOCOL, spec.form.value, declared]
+    side_thread.attach(form, services.drain, hello)  # sends the hello, which tells the node that the worker is ready
     # An `OSError` means that the node is gone. The side thread may end the process at any time from then on.
     with contextlib.suppress(OSError):
         form.serve()
     failures.finish()
-    _run_stop_hooks(wait_for)
+    _run_stop_hooks(run_awaitable)
     atexit._run_exitfuncs()  # the caller ends the process with `os._exit`, which would skip them
     return 0
 

@@ -18,7 +18,7 @@ from quorate.executor.encoding.payload import DEPTH_MAX
 from quorate.executor.encoding.plain_values import nearest_value
 
 # Reserved keyword arguments. A worker removes them before it calls the task.
-RETRIES = "celery:retries"  # added to the number of earlier attempts to give `request.retries`
+RETRIES = "celery:retries"  # an offset: Celery's `request.retries` is the number of earlier attempts plus this
 REDELIVERED = "celery:redelivered"  # the previous attempt raised `Reject(requeue=True)`
 TAGGED = "celery:tagged"  # the arguments contain tagged values
 

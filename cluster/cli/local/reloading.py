@@ -20,7 +20,7 @@ from quorate.executor import Kind, SourceState
 
 RELOAD_S = 120.0
 POLL_S = 0.1
-LIVE = (SourceState.READY, SourceState.ON_TRIAL)
+LIVE = (SourceState.READY, SourceState.ON_TRIAL)  # on trial: receives tasks, but may still be rolled back
 
 
 def reload_everywhere(client: Client, source: str, timeout_s: float | None) -> list[HandlersView]:
@@ -86,7 +86,7 @@ def _other_members(client: Client) -> dict[str, str]:
     views = client.nodes()
     if not views:
         raise Unavailable(NO_NODE)
-    reached = {view.peer for view in views}
+    reached = {view.peer for view in views}  # the `peer` field is the address that nodes use to reach each other
     peers = [peer for view in views for peer in view.peers if peer.peer not in reached]
     running = {peer.peer: peer for peer in peers if peer.connected}
     for name in sorted({peer.name or peer.peer for peer in peers if peer.peer not in running}):

@@ -9,16 +9,21 @@ code later *completes* each record, so that its offset may be committed, or *giv
                |          ^
              Lender    Borrower
 
-A node also *lends* waiting tasks to nodes with free workers, which *borrow* them. In the background, a *sweep*
-(`sweep.py`) removes cancelled and expired tasks from queues that do not move, and may copy records within the log.
+The index caches only some of the record values, or *bodies*. The others are read from Kafka again when they are needed.
 
-The same task can therefore be in several records, and its record can be read by several nodes. What keeps it from
-running twice is the *ledger*, the state that Raft replicates. By *key* (task ID), the ledger records which tasks are
-*executed* (finished, with any outcome), and which a node has *claimed*, to get the sole right to run them. Before a
-record is delivered or lent, `_admit` looks up its key:
+Besides the index, tasks have two other sources. Delayed tasks come from a delay topic, or *tier*, when they are due.
+And nodes share work: a node *offers* its waiting tasks, a node with free workers *asks* for some, and the answer is a
+*loan*. In the background, a *sweep* (`sweep.py`) removes cancelled and expired tasks from queues that do not move, and
+may copy long-waiting records to the end of the log.
+
+The same task can therefore be in several records, and its record can be read by several nodes. The *ledger*, the state
+that Raft replicates, keeps it from running twice. For each *key* (task ID), the ledger records whether the task is
+*executed* (finished, with any outcome), and whether a node has *claimed* the sole right to run it. Before a record is
+delivered or lent, `_admit` looks up its key:
 
 - If the task is executed, the record is completed without running.
-- If the task is running elsewhere or awaits an operator's decision, the record is *held* outside its queue.
+- If the task is running elsewhere or awaits an operator's decision, the record is *held* outside its queue. The
+  counters call such a record "parked".
 - Otherwise the record passes, together with the ledger's earlier claim on its key, if there is one.
 """
 
@@ -59,20 +64,23 @@ from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim
 
-HANDLER_IN_FLIGHT_MAX = (
-    20_000  # tasks of one handler that are delivered or requested, and not yet completed or given back
-)
+# A task is in flight from when it is delivered or asked for until it is completed or given back.
+HANDLER_IN_FLIGHT_MAX = 20_000
 BATCH_BYTES = 4 << 20
 UNREADABLE_BATCH = 500
-REVIEW_S = 0.25  # between two reviews, which are passes over all queues (`_review`)
+# The interval between two passes over all queues (`_review`). It grows with the number of queues.
+REVIEW_S = 0.25
 REVIEW_S_PER_QUEUE = 0.0001
 
 
 class TaskQueues:
     """Makes the dispatching decisions, without I/O.
 
-    The caller carries out the instructions of one call before it makes the next. `now` is monotonic time in seconds,
-    and `wall_ms` is the wall clock. `slots` is the free capacity of this node's workers.
+    The caller passes in events as they arrive, calls `dispatch` when workers are free, and calls `turn` regularly for
+    the periodic work. It carries out the instructions that one call returns before it makes the next call.
+
+    `now` is monotonic time in seconds, and `wall_ms` is the wall clock. `slots` is the free capacity of this node's
+    workers. `first_loan` is the number of this node's first request for a loan, and must differ between processes.
 
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
@@ -91,14 +99,16 @@ class TaskQueues:
         self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
         self.tenants, self.summary, self.counters = TenantLimits(), IndexSummary(), self._sweep.counters
         self.open_offsets = self._index.open_offsets
-        self._rules, self._session, self._review_s = node.rules, ledger.session, 0.0
+        self._rules = node.rules  # the operators' pauses, purges, renames and tenant limits
+        self._session = ledger.session  # the node's leased membership in the ledger
+        self._next_review_s = 0.0
         self._in_flight: Counter[str] = Counter()  # by handler
         self._out: list[Instruction] = []
-        # `_bytes_left` is what this `dispatch` may still deliver.
-        self._now, self._wall_ms, self._bytes_left = 0.0, 0, 0
+        self._now, self._wall_ms = 0.0, 0
+        self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
 
     def waiting(self) -> Counter[tuple[str, str]]:
-        """Return how many tasks wait here or are on offer, by handler and kind."""
+        """Return how many tasks wait here or are offered by other nodes, by handler and kind."""
         return self._index.waiting + self._borrower.offered()
 
     @property
@@ -108,7 +118,7 @@ class TaskQueues:
 
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
-        # Each `woken` lists queues that may have become able to run, until `_wake` passes them to the dispatcher.
+        # Each `woken` is an ordered set (a dict) of queues that may have become able to run. `_wake` empties them.
         return bool(self._dispatcher or self._index.woken or self._borrower.woken or self.tenants.woken)
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
@@ -123,7 +133,11 @@ class TaskQueues:
     def handle_log_event(
         self, event: LogEvent, now: float, wall_ms: int, *, is_connected: bool = True
     ) -> list[Instruction]:
-        """Handle an event from Kafka. `is_connected` says whether the local replica of the ledger is current."""
+        """Handle an event from Kafka. `is_connected` says whether the local replica of the ledger is current.
+
+        An *assignment* is one period of owning a partition. When it is about to end (`Leaving`) or has ended
+        (`Closed`), `Revoke` keeps its tasks that are already delivered from starting.
+        """
         self._now, self._wall_ms = now, wall_ms
         match event:
             case Scanned():
@@ -132,7 +146,6 @@ class TaskQueues:
                 self._handle_fetched(event, is_connected=is_connected)
             case Opened():
                 self._index.open(event, now)
-            # `assignment` numbers one period of owning a partition. `Revoke` stops its delivered tasks from starting.
             case Leaving(partition=(_, _, assignment)):
                 if (partition := self._index.partitions.get(assignment)) is not None:
                     partition.is_leaving = True
@@ -178,7 +191,7 @@ class TaskQueues:
         self._count_in_flight(origin.queue, -len(offsets))
         self._settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
-            self._ordering.hurry(self._now)
+            self._ordering.hurry(self._now)  # the next task in the order may be able to start now
         return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
@@ -189,7 +202,7 @@ class TaskQueues:
         return self._take_instructions()
 
     def copied(self, copy: Copy, positions: Sequence[int]) -> None:
-        """Remove the originals of the records at these positions in `copy`. All Kafka replicas have their copies."""
+        """Remove the original records at these positions in `copy`, now that Kafka has replicated their copies."""
         offsets = {copy.offsets[at] for at in positions}
         self._sweep.copies_in_flight -= len(positions)
         self._index.remove(copy.origin, list(offsets))
@@ -198,7 +211,7 @@ class TaskQueues:
         self._held.discard(keys, lambda entry: entry[0] == copy.origin and entry[1] in offsets)
 
     def ran(self, queue: QueueId, extra_s: float) -> None:
-        """Record by how much a tenant's task ran longer than its handler's mean."""
+        """Charge a tenant, for fair scheduling, with the time that its task ran longer than the handler's mean."""
         self._dispatcher.correct(queue, extra_s)
 
     def dispatch(self, slots: Slots, bytes_room: int, now: float, wall_ms: int) -> list[Instruction]:
@@ -223,7 +236,7 @@ class TaskQueues:
     def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
         """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms, out = now, wall_ms, self._out
-        # A session is a node's leased membership in the ledger. Borrowed tasks do not outlive it.
+        # Loans end with the session in which they were borrowed.
         if self._session != (session := self._ledger.session):
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
@@ -238,7 +251,7 @@ class TaskQueues:
         for ask in self._borrower.expire(now):
             self._count_in_flight(ask.queue, -ask.tasks)
         self._lender.settle(now)
-        if now >= self._review_s:
+        if now >= self._next_review_s:
             self._review(is_connected=is_connected)
         out += self._upkeep.progress(now)
         out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
@@ -248,7 +261,7 @@ class TaskQueues:
 
     def _refresh_rules(self) -> None:
         if self._node.rules is not self._rules:
-            self._rules, self._review_s = self._node.rules, self._now
+            self._rules, self._next_review_s = self._node.rules, self._now
             self.tenants.reconsider()
 
     def _review(self, *, is_connected: bool) -> None:
@@ -259,7 +272,8 @@ class TaskQueues:
             self._sweep.plan(self._now, self._wall_ms)
         self.summary = self._upkeep.summary()
         self.counters["parked_waiting"] = sum(count.held for count in self.summary.counts)
-        self._review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * sum(one.queues for one in self.summary.counts)
+        queue_count = sum(count.queues for count in self.summary.counts)
+        self._next_review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * queue_count
 
     def _wake(self) -> None:
         """Tell the dispatcher about the queues that may have become able to run."""
@@ -275,8 +289,8 @@ class TaskQueues:
     def _is_restricted(self, queue: QueueId) -> bool:
         """Return whether the queue's tasks must run in order, or count toward a tenant's limit.
 
-        Other tasks then wait for these to end. They are therefore always claimed, because a claimed run is stopped if
-        its node loses its lease, and so cannot overlap with the task that starts in its place.
+        Such a task must have ended before another may start in its place. It is therefore always claimed: if a node
+        loses its lease, it stops its claimed runs, so they cannot overlap with tasks that other nodes then start.
         """
         return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
 
@@ -292,7 +306,7 @@ class TaskQueues:
                     slots.reserve(queue.handler, queue.kind, 1)
                 return 0
         if self._bytes_left <= 0:
-            self._index.woken[queue] = None
+            self._index.woken[queue] = None  # try this queue again in the next `dispatch`
             return 0
         taken = self._take_local(queue, count)
         if taken or self._index.waiting_in(queue):  # local tasks go first, even if their bodies are still being read
@@ -333,7 +347,8 @@ class TaskQueues:
         """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims."""
         origin, keys = records.origin, keys_or_zeros(records.keys)
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
-        executed = self._ledger.executed(keys)  # second, because a claim disappears when its key is executed
+        executed = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
+        # This node's own claim does not keep a task from starting here, but does keep it from being lent.
         to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
         # A lent key neither starts nor is lent again, and a key in flight here is not lent.
         if is_lending or self._lender.keys:
@@ -353,8 +368,8 @@ class TaskQueues:
             and origin.source is Source.INDEX
             and (subqueue := self._index.subqueue(origin)) is not None
         ):
-            # The partition's previous owner died, and may have been running the first tasks of each queue. These
-            # *suspects* must be claimed, so count down how many are left.
+            # The partition's previous owner died, and may have been running the first tasks of each queue. A fixed
+            # number of them are *suspects*, which must be claimed. These records use up part of that number.
             subqueue.suspects -= len(keys)
         return records, keys, claims
 

@@ -1,22 +1,24 @@
-"""The fast path: first runs of at-least-once tasks, from dispatch to completed offset, without a claim.
+"""The fast path: takes the first run of an at-least-once task from dispatch to a completed Kafka offset.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A record is *completed* when its offset may be committed, and *given back* when it is to be dispatched again.
+Each task has an integer ID, its *key*. When the task has finished, with any outcome, the node *marks* the key in the
+*ledger*, the state that Raft replicates. It then *completes* the task's record, which means that its offset may be
+committed. All other runs must first *claim* their key in the ledger, to get the sole right to run it (`task_life.py`).
+This path is fast because it skips the claim. A task leaves it, and is claimed after all, when its run fails or when its
+partition is handed over to another node while it runs.
 
-`FastPath` performs no I/O. It receives events (in parentheses below, and `Delivered`) and returns instructions:
+`FastPath` performs no I/O. It receives events, shown in parentheses, and returns instructions for the caller:
 
-    Delivered -> Run -> (Done) -> StoreResults? -> (Stored) -> Mark -> (Marked) -> Complete
-    Delivered -> Run -> (RunAborted) -> GiveBack                           it did not start, or its outcome was lost
-    Delivered -> Mark -> (Marked) -> Complete                              purged, cancelled or expired
-    Delivered -> StoreDead -> (Stored) -> Mark -> (Marked) -> Complete     it can never run
+    It succeeds:             (Delivered) Run -> (Done) Mark -> (Marked) Complete
+    ... with a result:       (Delivered) Run -> (Done) StoreResults -> (Stored) Mark -> (Marked) Complete
+    Not started, or lost:    (Delivered) Run -> (RunAborted) GiveBack, so that it is dispatched again
+    It must not run:         (Delivered) Mark -> (Marked) Complete, if it is purged, cancelled or expired
+    It can never run:        (Delivered) StoreDead -> (Stored) Mark -> (Marked) Complete
 
-All other tasks are claimed (`task_life.py`). A task moves there when its run fails, or when its partition is handed
-over while it runs.
+This order provides the guarantee: Kafka acknowledges a result or dead letter before the mark, and a quorum commits the
+mark before the record is completed. After a crash in between, the record is dispatched again.
 
-The order provides the guarantee: Kafka acknowledges a result or dead record before the mark, and a quorum commits the
-mark before the offset completes. After a crash in between, the record is dispatched again. A second record of a key in
-flight never runs; it is completed or given back together with the first.
+Kafka may hold several records with the same key. One that arrives while its key is in flight is a *duplicate*. It never
+runs, and is completed or given back together with the first record.
 """
 
 from __future__ import annotations
@@ -52,7 +54,7 @@ from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
 from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.executor import Task
 
-_new = tuple.__new__  # called with (Task, fields); twice as fast as Task._make
+_new_tuple = tuple.__new__  # `_new_tuple(Task, fields)` is twice as fast as `Task._make(fields)`
 Entry = tuple[RecordOrigin, int, bytes]  # a record's origin (its queue and partition), offset and value
 
 
@@ -60,9 +62,9 @@ class FastPath:
     """The tasks in flight on the fast path, by key. Their number is bounded by what is dispatched."""
 
     def __init__(self) -> None:
-        self._running: dict[int, Entry] = {}
+        self._running: dict[int, Entry] = {}  # tasks that are running or queued in the executor
         self._ended: dict[int, Entry] = {}  # tasks that wait only for a Kafka write or a mark
-        self._after_store: dict[int, str] = {}  # the outcome to mark
+        self._after_store: dict[int, str] = {}  # the outcome to mark once the Kafka write is acknowledged
         self._duplicates: dict[int, list[Entry]] = {}  # further records of keys in flight, possibly of other attempts
         self.held_bytes = 0  # the total size of the records
 
@@ -80,9 +82,12 @@ class FastPath:
         return list(self._running)
 
     def record(self, key: int) -> tuple[RecordOrigin, bytes, Envelope] | None:
-        """Return the origin, value and envelope of a running or queued task, or None."""
+        """Return the origin, value and decoded value of a running or queued task, or None."""
         entry = self._running.get(key)
-        return None if entry is None else (entry[0], entry[2], decode_envelope(entry[2]))
+        if entry is None:
+            return None
+        origin, _, value = entry
+        return origin, value, decode_envelope(value)
 
     def origin(self, key: int) -> RecordOrigin | None:
         entry = self._running.get(key)
@@ -95,7 +100,7 @@ class FastPath:
         return [key for key, _ in found], [value for _, value in found]
 
     def keys_from(self, assignment_id: tuple[Source, int]) -> list[int]:
-        """Return the keys in flight whose records came from one owned partition, or one loan from a node."""
+        """Return the keys in flight whose records came from one partition, or one batch lent by another node."""
         return [key for key, entry in (self._running | self._ended).items() if entry[0].assignment_id == assignment_id]
 
     def is_becoming_final(self, key: int) -> bool:
@@ -129,22 +134,26 @@ class FastPath:
                 return self._done(event)
             case Marked():
                 return self._complete(event.keys)
-            case Overtaken(keys=keys, outcome=outcome):  # refused for a closed session, so mark under the current one
+            case Overtaken(keys=keys, outcome=outcome):
+                # The ledger refused the marks, because the session (the node's leased membership) in which they were
+                # proposed had been closed. Propose them again in the current session.
                 return [Mark(keys=keys, outcome=outcome)]
             case RunAborted():
                 return self._aborted(event)
             case Stored():
                 return self._stored(event.keys)
             case Undecodable():
-                offset = Complete(origin=event.origin, offsets=[event.offset])
+                complete = Complete(origin=event.origin, offsets=[event.offset])
                 return [
-                    StoreDead(key=None, raw_key=event.raw_key, value=event.value, reason=event.reason, complete=offset)
+                    StoreDead(
+                        key=None, raw_key=event.raw_key, value=event.value, reason=event.reason, complete=complete
+                    )
                 ]
             case _:
                 assert_never(event)
 
     def _delivered(self, event: Delivered) -> list[Instruction]:
-        """Run the new tasks. A record of a key in flight is kept as a duplicate, and one with a disposal is not run."""
+        """Run the delivered tasks, except duplicates and those that `event.disposals` says to drop or dead-letter."""
         keys = event.keys
         entries = zip(repeat(event.origin), event.offsets, event.values)
         handlers, kinds, arguments, _ = event.columns
@@ -152,14 +161,25 @@ class FastPath:
         expires_ms = map(event.expires_ms.get, keys, repeat(0)) if event.expires_ms else repeat(0)
         traces = map(event.traces.get, keys, repeat("")) if event.traces else repeat("")
         metadata = map(event.metadata.get, keys, repeat(b"")) if event.metadata else repeat(b"")
-        # Each row has the fields of `Task`: seq, key, attempt, handler, arguments, kind, and then level, lease,
-        # expires_ms, stored_s, answered, trace and metadata.
-        fixed = repeat(level), repeat(0), expires_ms, repeat(event.stored_s), repeat(0), traces, metadata
-        rows = zip(keys, keys, repeat(1), handlers, arguments, kinds, *fixed)
-        if not event.disposals and self._are_new(keys):
+        rows = zip(  # each row has the fields of one `Task`
+            keys,  # seq
+            keys,  # key
+            repeat(1),  # attempt
+            handlers,
+            arguments,
+            kinds,
+            repeat(level),
+            repeat(0),  # lease
+            expires_ms,
+            repeat(event.stored_s),
+            repeat(0),  # answered
+            traces,
+            metadata,
+        )
+        if not event.disposals and self._are_new(keys):  # the usual case, which needs no Python loop
             self._running.update(zip(keys, entries, strict=True))
             self.held_bytes += sum(map(len, event.values))
-            return [Run(tasks=list(map(_new, repeat(Task), rows)))]
+            return [Run(tasks=list(map(_new_tuple, repeat(Task), rows)))]
         tasks: list[Task] = []
         instructions: list[Instruction] = []
         for key, entry, row in zip(keys, entries, rows, strict=True):
@@ -171,7 +191,7 @@ class FastPath:
             else:
                 self.held_bytes += len(entry[2])
                 self._running[key] = entry
-                tasks.append(_new(Task, row))
+                tasks.append(_new_tuple(Task, row))
         return [*instructions, Run(tasks=tasks)] if tasks else instructions
 
     def _are_new(self, keys: Sequence[int]) -> bool:
@@ -194,6 +214,7 @@ class FastPath:
                 assert_never(disposal)
 
     def _done(self, event: Done) -> list[Instruction]:
+        """Mark successful runs, or first store their results. `results` has one item per key, or is empty."""
         keys, results = event.keys, event.results
         entries = list(map(self._running.pop, keys, repeat(None)))
         if None in entries:  # ignore a second outcome for a run that has already ended
@@ -209,6 +230,7 @@ class FastPath:
         return [StoreResults(keys=keys, results=results)]
 
     def _aborted(self, event: RunAborted) -> list[Instruction]:
+        """Handle a run that neither succeeded nor failed. The caller must move a failed run off the fast path."""
         key = event.key
         entry = self._running.get(key)
         if entry is None:
@@ -228,6 +250,7 @@ class FastPath:
                 assert_never(event.ending)
 
     def _stored(self, keys: Iterable[int]) -> list[Instruction]:
+        """Mark the tasks whose results or dead letters Kafka has acknowledged, with one `Mark` per outcome."""
         marks: dict[str, list[int]] = {}
         for key in keys:
             if key in self._after_store:

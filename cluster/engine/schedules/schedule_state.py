@@ -19,7 +19,9 @@ TEXT_CHARACTERS_MAX = 300  # for any string without a limit of its own
 _TYPES = {"str": str, "int": int, "bytes": bytes}
 _FIELD_TYPES = {field.name: _TYPES[str(field.type)] for field in fields(Schedule)}
 _DEFAULTS = [field.default for field in fields(Schedule)]
-FIELDS_FIRST = 14  # older nodes and commands know only these fields, so trailing defaults beyond them are omitted
+# Older nodes and commands know only this many fields of `Schedule`. So that those nodes can read a row, later fields
+# are left off its end while they have their default values.
+ORIGINAL_FIELD_COUNT = 14
 
 
 class Firing(NamedTuple):
@@ -81,7 +83,7 @@ def is_running(state: ScheduleState, is_executed: Callable[[int], bool]) -> bool
 def schedule_row(schedule: Schedule) -> list[Any]:
     """Return a schedule as a list of its field values, for a command or a snapshot."""
     row = list(astuple(schedule))
-    while len(row) > FIELDS_FIRST and row[-1] == _DEFAULTS[len(row) - 1]:
+    while len(row) > ORIGINAL_FIELD_COUNT and row[-1] == _DEFAULTS[len(row) - 1]:
         row.pop()
     return row
 
@@ -92,7 +94,7 @@ def read_schedule(content: list[Any]) -> Schedule:
     Only types and sizes are checked, because all replicas must agree. The full validation, which can change with a
     library version, is done before the command is proposed.
     """
-    if len(content) < FIELDS_FIRST or len(content) > len(_FIELD_TYPES):
+    if len(content) < ORIGINAL_FIELD_COUNT or len(content) > len(_FIELD_TYPES):
         raise ValueError("malformed schedule, or one that a newer node wrote")
     if any(type(value) is not kind for value, kind in zip(content, _FIELD_TYPES.values(), strict=False)):
         raise ValueError("malformed schedule")

@@ -3,8 +3,8 @@
 A command is an entry of the *ledger*, the state that Raft replicates. It applies a `Verb` to a `Subject`, which is a
 `Kind` and usually a name. A *lane* is a class of tasks with similar cost, such as `cpu-short`.
 
-The results of `read_command` and `check` are part of the ledger's hash, including the text of a refusal. Changing what they
-accept or say therefore needs a new opcode.
+Every node keeps a hash of all commands and their results, including the text of a refusal, and these hashes must agree.
+Changing what `read_command` and `check` accept or say therefore needs a new opcode.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Subject:
 class Change:
     """One change by an operator. `value` belongs to SET, and `new_name` to RENAME and UNRENAME.
 
-    The table fills in `number`, and `at_ms` from the wall clock of the node that proposed the change.
+    The ledger's table of limits fills in `number` and `at_ms`, using the wall clock of the node that made the change.
     """
 
     verb: Verb
@@ -141,7 +141,10 @@ def read_command(fields: list[Any]) -> Change:
 
 
 def check(change: Change, *, is_in_force: bool) -> None:
-    """Raise `CommandRefused` if the change is invalid. Names are not checked if the entry `is_in_force` already."""
+    """Raise `CommandRefused` if the change is invalid.
+
+    `is_in_force` means that the change replaces or removes an existing one. Its names are then not checked.
+    """
     verb, kind, name = change.verb, change.subject.kind, change.subject.name
     if (verb is Verb.SET) != (change.value is not None):
         raise CommandRefused(

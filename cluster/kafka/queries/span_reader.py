@@ -20,23 +20,23 @@ from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import is_results_topic
 
-PIECE_RECORDS_MAX = 2_000
+BATCH_RECORDS_MAX = 2_000
 POLL_S = 0.1
 
 
 def span_consumer(kafka: KafkaAccess | str, *, group: str = "unused") -> Consumer:
     """Return a consumer for `read_spans`. `group` is used only to look up committed offsets, and is never joined."""
-    own = {
+    settings = {
         "group.id": group,
         "enable.auto.commit": False,
         "enable.partition.eof": True,
         "auto.offset.reset": "earliest",  # if records were deleted in the meantime
-        "fetch.wait.max.ms": 10,  # the next partition is fetched only after the previous fetch has returned
+        "fetch.wait.max.ms": 10,  # short, because the next partition is not fetched until this fetch has returned
         "fetch.queue.backoff.ms": 10,
         "queued.max.messages.kbytes": 4_096,
         "log_level": 0,
     }
-    return Consumer(KafkaAccess.of(kafka).consumer(own))
+    return Consumer(KafkaAccess.of(kafka).consumer(settings))
 
 
 def read_spans(
@@ -54,13 +54,13 @@ def read_spans(
     try:
         while remaining:
             first = consumer.poll(POLL_S)  # `consume` would wait for a full batch
-            messages = [] if first is None else [first, *consumer.consume(PIECE_RECORDS_MAX - 1, 0)]
-            for partition, piece in groupby(messages, _partition_of):
+            messages = [] if first is None else [first, *consumer.consume(BATCH_RECORDS_MAX - 1, 0)]
+            for partition, batch in groupby(messages, _partition_of):
                 if partition not in remaining:
                     continue
                 received_at = time.monotonic()
                 span = remaining[partition]
-                inside, stop = _within(piece, span)
+                inside, stop = _within(batch, span)
                 yield partition, inside, Span(span.first, stop)
                 if stop < span.stop:
                     remaining[partition] = Span(stop, span.stop)

@@ -21,6 +21,7 @@ from quorate.cluster.kafka.topics.topic_rules import Settings, as_text, differin
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError
 
+# The error codes with which Kafka rejects a request because of a broker policy or an ACL.
 BY_POLICY = (KafkaError.POLICY_VIOLATION, KafkaError.INVALID_CONFIG, KafkaError.INVALID_REQUEST)
 BY_ACL = (KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.CLUSTER_AUTHORIZATION_FAILED)
 FINAL = (*BY_POLICY, *BY_ACL, KafkaError._UNSUPPORTED_FEATURE)  # repeating the request would not help
@@ -93,16 +94,18 @@ def apply_settings(
 ) -> list[Unapplied]:
     """Apply as many of each topic's `wanted` settings as Kafka accepts, and return the others.
 
+    The settings are applied in *steps*, which are groups that Kafka accepts or rejects together.
+
     With `dry_run`, Kafka checks its ACLs and policies but changes nothing.
     """
     admin = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0}))
-    present, unread = read_settings(admin, wanted, timeout_s)
+    present, read_failures = read_settings(admin, wanted, timeout_s)
     unapplied = [
         Unapplied(topic=topic, wanted=step, present={}, failure=failure)
-        for topic, failure in unread.items()
+        for topic, failure in read_failures.items()
         for step in in_steps(wanted[topic])
     ]
-    # A step is a group of settings that Kafka accepts or rejects together. Each request has one step per topic.
+    # Each request has the next step of every topic that still has one.
     for steps in zip_longest(*(in_steps(differing(wanted[topic], present[topic])) for topic in present)):
         changes = {topic: step for topic, step in zip(present, steps, strict=True) if step}
         for topic, failure in _alter(admin, changes, dry_run, timeout_s):
@@ -136,7 +139,10 @@ def _alter(
 
 
 def require_safety(kafka: KafkaAccess | str, unapplied: Sequence[Unapplied], acks: str) -> None:
-    """Raise `UnsafeTopics` if Kafka reported a value that can lose tasks, and rejected its replacement."""
+    """Raise `UnsafeTopics` if Kafka reported a value that can lose tasks, and rejected its replacement.
+
+    `acks` is the node's `--acks` option, on which the required settings depend.
+    """
     unsafe = [
         one
         for one in unapplied

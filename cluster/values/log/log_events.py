@@ -1,9 +1,17 @@
-"""The messages between the threads that read the task log and the flow thread, which keeps the index.
+"""The messages between the threads that read tasks from Kafka and the thread that dispatches them.
 
-The *task log* is the Kafka topic of tasks. Each partition is read by one node, its *owner*, until it is lost or *handed
-over* gracefully to another. The readers *scan* it to its end, and the *flow thread* adds the records to the *index*,
-its in-memory list of unfinished tasks, from which it dispatches them. A *checkpoint* is a saved copy of a partition's
-index. The readers send a `LogEvent`; the flow thread sends `Reread` and `Progress`.
+The *task log* is the Kafka topic of tasks. Each partition is read by one node, its *owner*. One period of ownership is
+an *assignment*. It ends when the node loses the partition, or *hands it over* gracefully to another node.
+
+The reader threads *scan* each owned partition, which means reading it in order up to its end. They send what they find
+as a `LogEvent` to the *flow thread*, which keeps a list of the unfinished tasks in memory and dispatches them. The
+events of one assignment are:
+
+    Opened, any number of Scanned, Leaving (only in a handover), Closed
+
+The flow thread sends back `Reread` to get records again, and `Progress` to have an offset committed. `Progress` may
+include a *checkpoint*: a list of the partition's unfinished offsets, which is written to the partition itself so that
+the next owner need not scan those records again.
 """
 
 from __future__ import annotations
@@ -16,7 +24,7 @@ from quorate.cluster.values.formats.log_record import RecordGroup
 
 
 class LogPartition(NamedTuple):
-    """One period in which this node reads partition `number`. `assignment` is the period's ID within this process."""
+    """Partition `number` of `topic`, during one assignment. `assignment` is an ID that is unique in this process."""
 
     topic: str
     number: int
@@ -24,13 +32,14 @@ class LogPartition(NamedTuple):
 
 
 class Opened(NamedTuple):
-    """A partition is owned from now on.
+    """The first event of an assignment: this node now owns the partition.
 
     Attributes:
         partition: The partition.
         start: The committed offset, or the first retained one if that is higher. Everything below it is finished.
         end: The end of the log when the partition was opened. A previous owner may have started the tasks below it.
-        checkpoint: The state at the scan's starting position, or None if the scan starts at `start`.
+        checkpoint: The unfinished offsets from `start` up to `checkpoint.position`, where the scan begins. If it is
+            None, the scan begins at `start`.
         is_clean: Whether the previous owner handed over gracefully.
     """
 
@@ -42,16 +51,23 @@ class Opened(NamedTuple):
 
 
 class Scanned(NamedTuple):
-    """The next records of a partition. `position` follows the last record read, which may have been a checkpoint."""
+    """The next records of a partition.
+
+    Attributes:
+        partition: The partition.
+        groups: The records, grouped by the queue that each belongs to. Checkpoints are left out.
+        position: The offset at which the scan continues.
+        stored_ms: The timestamp of the first record.
+    """
 
     partition: LogPartition
     groups: Sequence[RecordGroup]
     position: int
-    stored_ms: int  # the timestamp of the first record
+    stored_ms: int
 
 
 class Leaving(NamedTuple):
-    """The partition is being handed over. Scanning has stopped, and a `Progress` with `is_last` will follow."""
+    """The partition is being handed over. Scanning has stopped, and the flow thread owes a final `Progress`."""
 
     partition: LogPartition
 
@@ -85,13 +101,15 @@ class Fetched(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """What may be committed for a partition, once the outcomes of its finished tasks are on disk in the Raft log.
+    """A request to commit a partition's offset to Kafka.
+
+    The commit must wait until the outcomes of the finished tasks are on disk in the Raft log.
 
     Attributes:
         partition: The partition.
         offset: The oldest unfinished offset, or the scan position if nothing is unfinished.
         checkpoint: A new checkpoint to write, if any.
-        is_last: Whether this ends a handover.
+        is_last: Whether this is the final `Progress`, which ends a handover.
     """
 
     partition: LogPartition

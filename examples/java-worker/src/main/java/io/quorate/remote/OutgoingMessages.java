@@ -20,8 +20,8 @@ import java.util.Map;
  * welcome. A session continues across reconnects. A task is identified by its number, and its outcome is a
  * {@code TaskEnd}.
  *
- * <p>A broken stream may lose messages. Each message of outcomes therefore has a serial number, and is kept until the
- * node acknowledges it.
+ * <p>A broken stream may lose messages. Outcomes are therefore sent in batches ({@code TasksEnded}) with serial
+ * numbers, and each batch is kept until the node acknowledges it.
  */
 final class OutgoingMessages {
     private static final int OUTCOMES_MAX = 200;
@@ -36,7 +36,7 @@ final class OutgoingMessages {
     private final List<FromWorker> toResend = new ArrayList<>();
     private String session = "";
     private long serial;
-    private boolean isWelcome;
+    private boolean isWelcome; // the node has sent its welcome on the current stream
 
     OutgoingMessages(String name, int slots, List<HandlerTerms> handlers) {
         this.name = name;
@@ -87,7 +87,7 @@ final class OutgoingMessages {
         progress.put(report.getNumber(), report);
     }
 
-    /** Discards the messages of outcomes up to and including this serial number. */
+    /** Discards the batches of outcomes up to and including this serial number. */
     void acknowledge(long serial) {
         while (!unacknowledged.isEmpty() && unacknowledged.peek().getSerial() <= serial) {
             unacknowledged.remove();
