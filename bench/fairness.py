@@ -11,7 +11,7 @@ backlog: it is `paused`, `rate_limited` or `concurrency_limited`, or it runs at 
 probes may also use the backlog's own handler (`small_tenant`), or a node may die (`node_killed`). In `large_arguments`,
 a second backlog with 50 KB per task runs instead.
 
-A node keeps an in-memory index of its unfinished tasks, and a bounded cache of their bodies.
+The memory figures cover each node's index of its unfinished tasks, and its bounded cache of their bodies.
 """
 
 from __future__ import annotations
@@ -52,14 +52,14 @@ BLOCKED = ("paused", *LIMITS)
 FLOODS = ("large_arguments", "flood", "small_tenant")
 CASES = (*BLOCKED, *FLOODS, "node_killed")
 FILL_TASKS = 250_000  # keys that are reserved and written together
-NO_BACKPRESSURE_S = 30_000_000  # the small tenant submits to the handler that has the backlog
+NO_BACKPRESSURE_S = 30_000_000  # so high that submits to the handler with the backlog are never refused
 INDEXED_WITHIN_S = 120.0
 POLL_INTERVAL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """The size of a run: `tasks` in the backlog, and `seconds` of probes per case, which follow `settle_s` of none."""
+    """The size of a run. The backlog has `tasks` tasks. Each case waits `settle_s`, and then probes for `seconds`."""
 
     runs: int
     tasks: int

@@ -44,24 +44,24 @@ def read_flood(
         if record.at_ns <= ended_ns:
             first.setdefault((record.event, record.number), record.at_ns)
 
-    def since_ns(at_ns: int) -> float:
+    def elapsed_s(at_ns: int) -> float:
         """Convert a monotonic time in ns to seconds since the start of the run."""
         return (at_ns - began_ns) / 1e9
 
-    ends = {number: since_ns(at_ns) for (event, number), at_ns in first.items() if event is Event.LONG_ENDED}
+    ends = {number: elapsed_s(at_ns) for (event, number), at_ns in first.items() if event is Event.LONG_ENDED}
     return Flood(
         shorts=[
-            (since_ns(submitted_ns), (first.get((Event.SHORT_STARTED, submitted_ns), ended_ns) - submitted_ns) / 1e9)
+            (elapsed_s(submitted_ns), (first.get((Event.SHORT_STARTED, submitted_ns), ended_ns) - submitted_ns) / 1e9)
             for submitted_ns in sorted(shorts)
         ],
         longs=sorted(
-            (since_ns(at_ns), ends.get(number))
+            (elapsed_s(at_ns), ends.get(number))
             for (event, number), at_ns in first.items()
             if event is Event.LONG_STARTED
         ),
         longs_submitted=longs,
         not_started=sum((Event.SHORT_STARTED, submitted_ns) not in first for submitted_ns in shorts),
-        ended=since_ns(ended_ns),
+        ended=elapsed_s(ended_ns),
     )
 
 

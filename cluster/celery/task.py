@@ -1,7 +1,11 @@
 """Defines `Task`, the object that `@app.task` returns.
 
-The cluster runs each task through a *handler*, Quorate's term for a registered task function. A task's *guarantee* is
-at-least-once or at-most-once. `request.context` is Quorate's description of a run, and is set only in a worker.
+The class has the interface of Celery's `Task`. `apply_async` submits a call to the Quorate cluster, `apply` runs it in
+this process, and `retry` asks for another attempt. The cluster knows the task as a *handler*, Quorate's term for a
+registered task function.
+
+`self.request` describes the current run, as in Celery. Its extra attribute `context` connects the run to the cluster.
+It is set only in a worker, so `request.context is None` means that the task was called directly or runs eagerly.
 """
 
 from __future__ import annotations
@@ -63,8 +67,9 @@ class Task:
     soft_time_limit: float | None = None
     time_limit: float | None = None
     typing: bool = True
-    can_retry: bool = True  # its code may ask for a retry
-    may_repeat: bool = True  # its guarantee allows a second attempt
+    # The last two are not Celery options. They are computed when the task is declared.
+    can_retry: bool = True  # whether the task may ask for a retry, in its code or through `autoretry_for`
+    may_repeat: bool = True  # whether the task is at-least-once; an at-most-once task never gets a second attempt
 
     def run(self, *args: Any, **kwargs: Any) -> Any:
         """Do the task's work. This is the decorated function, or a method of your subclass."""
@@ -73,8 +78,9 @@ class Task:
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the task as a plain function in this process, and return its value."""
         request = self.request
-        # A run that goes through the `__call__` of a subclass arrives here, and keeps its request. Any other call is a
-        # plain function call and gets a new one.
+        # If a subclass overrides `__call__`, a worker calls the override, which gets here through `super().__call__`.
+        # That call must keep the worker's request. After `run` has been entered, a further call comes from the task's
+        # own code, and gets a new request like any direct call.
         if request.id is not None and not request.has_entered_run:
             request.has_entered_run = True
             return self.run(*args, **kwargs)
@@ -83,7 +89,10 @@ class Task:
 
     @property
     def callee(self) -> Callable[..., Any]:
-        """The callable that a worker runs: the task itself if its class overrides `__call__`, otherwise `run`."""
+        """The callable that a worker runs: the task itself if its class overrides `__call__`, otherwise `run`.
+
+        Returning `run` bypasses `__call__`, so this property then sets `request.has_entered_run` in its place.
+        """
         if type(self).__call__ is not Task.__call__:
             return self
         self.request.has_entered_run = True
@@ -107,7 +116,8 @@ class Task:
     def ignores_result(self, override: bool | None = None) -> bool:
         """Return whether the result is discarded.
 
-        The `override` of a call wins over the task's option and the setting.
+        The first of these that is not None decides: `override` (the `ignore_result` option of one call), the task's
+        `ignore_result`, and the setting `task_ignore_result`.
         """
         choices = (override, self.ignore_result, self.app.conf.task_ignore_result)
         return bool(next((choice for choice in choices if choice is not None), False))
@@ -234,8 +244,8 @@ class Task:
             args: Positional arguments for the retry. Defaults to `self.request.args`, including changes made in place.
             kwargs: Keyword arguments for the retry. Defaults to `self.request.kwargs`.
             exc: The exception to raise if no retries are left.
-            throw: If false, return the `Retry` exception instead of raising it. If the run then continues and `args`
-                or `kwargs` were given, the retry becomes a separate task.
+            throw: If false, return the `Retry` exception instead of raising it. If you also pass `args` or `kwargs`,
+                and neither raise nor return that exception, the retry is submitted as a separate task.
             eta: The time of the retry.
             countdown: Seconds until the retry. Defaults to `default_retry_delay`.
             max_retries: Overrides the task's `max_retries`.
@@ -263,9 +273,10 @@ class Task:
         if request.context is not None:
             has_new_arguments = args is not None or kwargs is not None
             self._check_arguments(retry.call.args, retry.call.kwargs)
-            # A worker computes `request.retries` as the number of earlier attempts plus this stored correction.
-            counted = retry.call._replace(retries=request.retries + 1 - request.context.attempt)
-            stored = dump_call(counted, is_json=has_new_arguments and uses_json(self.app, self.serializer))
+            # The next attempt computes `request.retries` by adding the stored `retries` to the number of attempts
+            # before it. Store the difference that makes this sum one more than the current `request.retries`.
+            next_call = retry.call._replace(retries=request.retries + 1 - request.context.attempt)
+            stored = dump_call(next_call, is_json=has_new_arguments and uses_json(self.app, self.serializer))
             retry.next_arguments = call_task(self.name, *stored).arguments
             request.retry_calls.append(RetryCall(retry, is_additional=has_new_arguments and not throw))
         if throw:
@@ -308,10 +319,10 @@ class Task:
                 "keep larger data in your own store"
             )
             note = json.dumps([state, None])
-        # The customary keys of `meta` also become Quorate's own progress report.
+        # Report the keys "current" (or "done") and "total" of `meta` as the numeric progress of the task.
         numbers = meta if isinstance(meta, Mapping) else {}
         done, total = numbers.get("current", numbers.get("done")), numbers.get("total")
-        request.context.progress(_number(done) or 0, _number(total), note)
+        request.context.progress(_number_or_none(done) or 0, _number_or_none(total), note)
 
     def s(self, *args: Any, **kwargs: Any) -> Signature:
         """Return a `Signature` for a call with these arguments."""
@@ -350,5 +361,5 @@ class Task:
         return f"<@task: {self.name}>"
 
 
-def _number(value: object) -> float | None:
+def _number_or_none(value: object) -> float | None:
     return value if type(value) in (int, float) else None  # type: ignore[return-value]

@@ -3,20 +3,23 @@
 This is one table of the *ledger*, the state that Raft replicates. A *mark* is the permanent record that the task with a
 given *key*, an integer ID, has ended. Three commands mark keys:
 
-- `EXECUTE_CLAIMED` reports runs under a *claim*, the exclusive right to run a key. Each key comes with the attempt
-  number of its claim.
+- `EXECUTE_CLAIMED` reports tasks that ran under a *claim*, the exclusive right to run a key. Each key comes with the
+  attempt number of its claim.
 - `EXECUTE` reports keys without attempt numbers.
 - `CANCEL` marks keys that no node is running.
 
 A claim belongs to a node's *session*, which is closed if the node stops renewing its lease. Another node can then take
-the claim over, although the first node may still finish the task and report it. Such a report is *late*, and is
-accepted unless the key has been claimed again since. In that case the report is *overtaken*: the key stays unmarked,
-because the new holder finds out whether the task's effect has happened. The table then records a possible *double
-effect*, since the task may have run twice.
+the claim over, although the first node may still finish the task and report it. There are two cases:
+
+- If the key has not been claimed again, the report is accepted, and is called *late*.
+- If it has, the report is *overtaken*. The key stays unmarked, and the new holder of the claim finds out whether the
+  task's effect has happened. The task may have run twice, so the table records a possible *double effect*.
+
+If a holder cannot find out whether the effect has happened, its claim is *in doubt* until an operator decides.
 
 Both `EXECUTE` commands are answered with three lists of keys: late, already executed and overtaken. Commands and
-answers carry keys as *runs*, a run-length encoding of consecutive keys. Decoded, these become *bounds*, a flat list of
-ranges: `[start, stop, start, stop, ...]`.
+answers carry keys in run-length encoding (`runs`, `encode_runs`). Decoded, they become `bounds`, a flat list of ranges:
+`[start, stop, start, stop, ...]`.
 
 A key is always marked before its claim is removed. Other threads read the claims and then the marks without a lock, and
 must find one of the two.
@@ -42,7 +45,7 @@ from quorate.consensus.ledger.sharded_bitmap import Keys, count, difference, fro
 from quorate.consensus.ledger.table import Context
 
 DOUBLE_EFFECTS_KEPT = 1000  # the newest are kept for operators, but all are counted
-WINNERS_KEPT = 10_000  # keys marked after a takeover, remembered to detect a later mark from another attempt
+WINNERS_KEPT = 10_000  # see `_Winner`
 
 
 class CancelKind(enum.IntEnum):
@@ -80,7 +83,10 @@ class DoubleEffect(NamedTuple):
 
 
 class _Winner(NamedTuple):
-    """The claim whose mark was accepted for a key."""
+    """The claim whose mark was accepted for a key, after a takeover or an operator's decision.
+
+    An earlier attempt may still report that key. Comparing it with the winner reveals the double effect.
+    """
 
     attempt: int
     session: int
@@ -97,7 +103,7 @@ class Marks:
         self._sessions, self._executed, self._claims = sessions, executed, claims
         self.double_effect_count = 0
         self._double_effects: dict[tuple[int, int, int], DoubleEffect] = {}  # by key, session, attempt
-        self._winners: dict[int, _Winner] = {}  # by key, for claims that followed a takeover or a doubt
+        self._winners: dict[int, _Winner] = {}  # by key
 
     def double_effects(self) -> list[DoubleEffect]:
         """Return the recorded double effects, oldest first."""
@@ -141,16 +147,19 @@ class Marks:
     def _execute_claimed(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
     ) -> list[Any]:
-        """Mark claimed keys. A `(key, attempt)` pair identifies the claim, so a later session may report it."""
-        batched: Keys = {}
+        """Mark keys that ran under a claim.
+
+        The key and the attempt number identify the claim, so `session` need not be the session that made it.
+        """
+        # First claims that were granted in one batch are stored as a bitmap, so they can be marked together.
+        in_bitmap: Keys = {}
         if keys and attempts.count(1) == len(keys):  # the usual case: all are first attempts
-            batched = self._claims.first_claims(session, keys)
-        # Claims on new keys that were granted in one batch are stored as a bitmap, so they can be marked together.
-        if batched:
-            others = [key for key in keys if not has(batched, key)] if count(batched) < len(keys) else []
+            in_bitmap = self._claims.first_claims(session, keys)
+        if in_bitmap:
+            others = [key for key in keys if not has(in_bitmap, key)] if count(in_bitmap) < len(keys) else []
             answer = self._execute_singly(session, outcome, others, [1] * len(others), time_ms)
-            self._executed.mark(batched, outcome)
-            self._claims.remove_first_claims(session, batched)
+            self._executed.mark(in_bitmap, outcome)
+            self._claims.remove_first_claims(session, in_bitmap)
             return answer
         return self._execute_singly(session, outcome, keys, attempts, time_ms)
 
@@ -180,6 +189,7 @@ class Marks:
                 if closed:
                     late.append(key)
                 continue
+            # Unpack only the claim's attempt number and session. `claim.py` describes the layout.
             after_and_attempt, session_and_flags = row
             latest_attempt, holder = after_and_attempt & ATTEMPT_MASK, session_and_flags >> FLAG_BITS
             if attempt > latest_attempt:
@@ -194,16 +204,16 @@ class Marks:
         newly_marked = encode_runs([*unclaimed, *(key for key, _ in accepted)])
         # Encoded runs alternate gaps and lengths, so their running sums are the bounds of the ranges.
         self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
-        unusual_claims = self._claims.remove_rows(accepted)
+        flagged_claims = self._claims.remove_rows(accepted)  # returns only the claims that have a flag set
         # After a takeover (`disturbed`) or an operator's decision (`resolved`), an earlier attempt may still report.
-        self._remember_winners([claim for claim in unusual_claims if claim.disturbed or claim.resolved])
+        self._remember_winners([claim for claim in flagged_claims if claim.disturbed or claim.resolved])
         self._record_double_effects(doubles)
         return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
-        """Cancel the keys that are not claimed. A claim counts only if it is held or in doubt (`standing`).
+        """Cancel the keys, except those that are executed or whose claim is held or in doubt (`standing`).
 
-        Return `[kind, the claiming session or 0]` for every key, as one flat list.
+        Return a flat list with two numbers per key: its `CancelKind`, and the session that has claimed it or 0.
         """
         keys = to_list(from_ranges(bounds))
         claims = {claim.key: claim for claim in self._claims.within(bounds)}

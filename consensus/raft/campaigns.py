@@ -7,9 +7,9 @@ Before a node increments its term, it holds a *pre-vote*: it asks the members wh
 is merely cut off thus cannot disturb the others. A node neither campaigns nor votes while its disk is full, and it does
 not campaign unless it is a member.
 
-A node may have lost log entries that it acknowledged, for example with its disk (`must_catch_up`). Its vote could then
-elect a leader that lacks committed entries. Until it has caught up, it therefore votes only for a candidate whose
-pre-vote *every* member granted. Its answers to pre-votes state this condition as `only_if_all`.
+A node may have lost log entries that it acknowledged, for example if its disk was replaced (`must_catch_up`). Its vote
+could then elect a leader that lacks committed entries. Until it has caught up, it therefore votes only for a candidate
+whose pre-vote *every* member granted. Its answers to pre-votes state this condition as `only_if_all`.
 
 IDs such as A8 refer to docs/develop/consensus.md.
 """
@@ -25,7 +25,7 @@ from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
 
 LOG = logging.getLogger("quorate.consensus")
-LOG_MISSING_EVERY_S = 10.0
+LOG_MISSING_EVERY_S = 10.0  # the interval between log messages about missing members
 
 
 class Campaigns:
@@ -64,7 +64,7 @@ class Campaigns:
         lasts_s = self._environment.election_timeout_s() / 2
         round_ = self._pre_vote.ask(now=now, lasts_s=lasts_s, only_if_all=self._log.must_catch_up)
         end = self._log.end()
-        self._library.follow(None)
+        self._library.follow(None)  # become a follower with no known leader
         request = {
             "type": "pre_vote",
             "term": self._library.term + 1,

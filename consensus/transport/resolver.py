@@ -28,7 +28,7 @@ class Resolver:
     """A non-blocking resolver. One thread calls `look_up`, and the DNS thread calls `found` after each lookup."""
 
     def __init__(self, clock: Callable[[], float], found: Callable[[], None]) -> None:
-        self._clock, self._on_resolved = clock, found
+        self._clock, self._found = clock, found
         self._cache: dict[str, tuple[float, ResolvedName]] = {}
         self._pending: set[str] = set()
         self._requests: queue.SimpleQueue[str | None] = queue.SimpleQueue()
@@ -67,7 +67,7 @@ class Resolver:
                 self._cache.clear()
             self._cache[peer] = (self._clock(), answer)
             self._pending.discard(peer)
-            self._on_resolved()
+            self._found()
 
 
 def split_address(address: str) -> tuple[str, int]:

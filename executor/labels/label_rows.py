@@ -51,7 +51,8 @@ class LabelRows:
     def __init__(self) -> None:
         self._rows: dict[HandlerKind, LabelRow] = {}
         self._kinds: dict[str, int] = {}  # handler -> number of its rows that have a kind
-        self._next_search_s: dict[str, float] = {}  # for each handler at its limit: when to look for an idle row again
+        # Handler -> when to look for an idle row again. A handler is listed here once it has run out of rows.
+        self._next_search_s: dict[str, float] = {}
 
     def find(self, handler: str, kind: str) -> LabelRow | None:
         """Return the kind's own row or the row that it shares, if either exists."""
@@ -102,10 +103,10 @@ class LabelRows:
         if now < self._next_search_s.get(handler, now):
             return False
         self._next_search_s[handler] = now + EVICTION_SEARCH_S
-        own = [(row.observed_s, kind) for (name, kind), row in self._rows.items() if name == handler and kind]
-        if not own:
+        candidates = [(row.observed_s, kind) for (name, kind), row in self._rows.items() if name == handler and kind]
+        if not candidates:
             return False
-        observed_s, idlest_kind = min(own)
+        observed_s, idlest_kind = min(candidates)
         if now - observed_s < IDLE_S:
             return False
         del self._rows[handler, idlest_kind]

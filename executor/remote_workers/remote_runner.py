@@ -1,11 +1,11 @@
 """The *runner* for one remote worker: the object through which the node sends it tasks and commands.
 
-Only the executor's main loop, the owner thread, uses it, and nothing here blocks. It survives reconnections;
-`remote_session.py` tracks the state. The worker's messages are converted to those of a local worker process, so the
-rest of the executor treats both alike.
+A runner is used only by the executor's main loop, and never blocks. The same runner is kept when its worker reconnects;
+`RemoteSession` tracks the connection and the tasks. The worker's messages are converted to those of a local worker
+process, so the rest of the executor treats both alike.
 
 A task is identified by the `number` that it got when it was sent, and is *open* until its result arrives. The *lease*
-is the node's time-limited right to run the tasks that it has claimed. The worker stops those tasks when it expires.
+is the node's time-limited right to run the tasks that it has claimed. When the lease expires, the worker stops them.
 """
 
 from __future__ import annotations
@@ -37,8 +37,13 @@ _number = itemgetter(0)  # the task number of a `ResultRow`
 class RemoteRunner(Runner):
     """A remote worker, which can resume its session by presenting `token`.
 
+    Args:
+        number: The ID of this runner. It is unrelated to task numbers.
+        hello: The worker's first message, with its name and its number of slots.
+        return_s: How long the worker may stay disconnected before it is considered gone.
+
     Attributes:
-        received: Its messages in the format of a local worker, until they are passed to the `RunnerSupervisor`.
+        received: The worker's converted messages that have not been passed to the `RunnerSupervisor` yet.
         is_leaving: The worker has announced that it is shutting down.
     """
 
@@ -66,7 +71,7 @@ class RemoteRunner(Runner):
                 self._handlers[check.name] = check
         self._stream = stream
         self._lease = (0, 0.0)  # the lease's ID and its monotonic expiry time
-        self._last_heartbeat = (0, now)  # the number and arrival time of the last heartbeat
+        self._last_heartbeat = (0, now)  # its sequence number and its arrival time
         self._cancelled: set[int] = set()  # tasks that the worker was asked to stop
         self._recalled: set[int] = set()  # tasks that the worker was asked to give back
 
@@ -137,16 +142,16 @@ class RemoteRunner(Runner):
 
     def check_timeouts(self, now: float) -> None:
         """Give up on overdue tasks, and detect a worker that is stuck, drained, silent or gone."""
-        before = self.session.state
+        previous_state = self.session.state
         for number in self.session.overdue(now):
             self._give_up(number, Status.TIMED_OUT, f"the task ran {GIVE_UP_S:g} s past its timeout")
         if self.session.is_stuck:
             why = "all of the worker's slots are occupied by tasks that do not stop"
             self.kill(KillReason(number=None, status=Status.LOST, why=why))
-        is_late = self.draining_s is not None and now - self.draining_s > DISCONNECT_GRACE_S
-        if is_late and not self.session.open_numbers:
+        is_grace_over = self.draining_s is not None and now - self.draining_s > DISCONNECT_GRACE_S
+        if is_grace_over and not self.session.open_numbers:
             self.end()
-        if self.session.update_state(now) is not before:
+        if self.session.update_state(now) is not previous_state:  # the worker now counts as disconnected or gone
             self._stream.close("the worker sent no message for too long")
 
     def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
@@ -202,7 +207,7 @@ class RemoteRunner(Runner):
                     numbers = list(map(_number, rows))
                     self._cancelled.difference_update(numbers)
                     self._recalled.difference_update(numbers)
-                if stopped:
+                if stopped:  # tasks that the node had given up on, and that have now ended
                     self.received.append(["stopped", stopped])
             case "beat":
                 self._last_heartbeat = message.beat.number, now
@@ -236,10 +241,10 @@ class RemoteRunner(Runner):
         The worker counts from when it sent that heartbeat, so network delay cannot extend the lease. The time is capped
         at `return_s`, so tasks that need the lease have stopped before the node considers the worker gone.
         """
-        number, arrived_s = self._last_heartbeat
+        heartbeat_number, arrived_s = self._last_heartbeat
         lease, until_s = self._lease
         left_s = max(0.0, min(until_s - arrived_s, self.session.return_s))
-        self._put(lambda: pb.ToWorker(beat=pb.NodeBeat(number=number, lease=lease, lease_left_s=left_s)))
+        self._put(lambda: pb.ToWorker(beat=pb.NodeBeat(number=heartbeat_number, lease=lease, lease_left_s=left_s)))
 
     def _put(self, make: Callable[[], pb.ToWorker]) -> None:
         """Queue a function that builds a message on the stream's writing thread.

@@ -45,7 +45,10 @@ def is_configured(app: Application) -> bool:
 
 
 def is_used(app: Application) -> bool:
-    """Return whether the application keeps its schedules in django-celery-beat. Warns if the setting is ignored."""
+    """Return whether the application keeps its schedules in django-celery-beat. Warns if the setting is ignored.
+
+    django-celery-beat works only with the import alias, which makes `import celery` resolve to `quorate.celery`.
+    """
     if is_configured(app) and alias.is_installed():
         return True
     if app.conf.get("beat_scheduler"):
@@ -100,6 +103,7 @@ class DatabaseSchedules:
         """Add or update the schedule of each enabled row, and remove the schedules of all other rows."""
         schedules = self._app.connection.client.schedules
         # Starts with all schedules of rows. Those that are still wanted are taken out, and the rest is removed.
+        # `coming=0` leaves out their upcoming fire times, which are not needed.
         stale = {one.name: one for one in schedules.list(coming=0) if one.name.startswith(self.prefix)}
         rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=CELERY_TASK_PREFIX)
         for row in rows.select_related("interval", "crontab", "clocked"):
@@ -110,7 +114,7 @@ class DatabaseSchedules:
             except (Refused, ValueError, TypeError, OverflowError) as error:  # must not hold up the other rows
                 self._log_once(row, error)
             else:
-                stale.pop(desired.name if desired else "", None)
+                stale.pop(desired.name if desired else "", None)  # a row that has ended leaves its schedule stale
         for name in stale:
             schedules.remove(name)
 

@@ -32,7 +32,7 @@ from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
 # Each node holds a lease, called its session, in the ledger (the state that Raft replicates). A session lasts 11 s and
-# was last renewed up to 2.5 s before a fault, so a fault must last at least this long to end a session.
+# was last renewed up to 2.5 s before a fault, so a fault shorter than 8.5 s cannot end it. This is rounded down.
 SESSION_LOSS_S = 8.0
 CATCH_UP_S = 5.0  # time for a returning node to catch up with the ledger
 CLOCK_TOLERANCE_S = 0.002  # nodes store times in whole milliseconds
@@ -144,8 +144,8 @@ def find_duplicate_slow_effects(history: History) -> list[Violation]:
 def find_duplicate_moved_effects(history: History) -> list[Violation]:
     """Find two effects of the exactly-once tasks that the cluster moves before they run.
 
-    Backlogged tasks wait so long that they are copied to the end of their Kafka partition. Special tasks are passed to
-    the only node that has their handler.
+    `BACKLOGGED` tasks wait so long that they are copied to the end of their Kafka partition. `SPECIAL` tasks are passed
+    to the only node that has their handler.
     """
     return _duplicate_effects(history, TaskType.BACKLOGGED) + _duplicate_effects(history, TaskType.SPECIAL)
 
@@ -267,16 +267,17 @@ def find_wrong_firings(history: History) -> list[Violation]:
 def find_wrong_orders(history: History) -> list[Violation]:
     """Find committed orders whose task never ran, and rolled-back orders whose task ran.
 
-    An order is a database transaction that also stores a task in the outbox table, from which it is submitted.
+    An order here is a simulated purchase: a database transaction that also stores a task in the outbox table, from
+    which the task is submitted.
     """
     ran = executed_orders(history)
     missing = history.committed - ran - orders_at_risk(history)
     lost = [Violation(message=f"order {number} was committed, but its task never ran") for number in missing]
-    early = [
+    unwanted = [
         Violation(message=f"the task of order {number} ran, although the order was rolled back")
         for number in ran & history.rolled_back
     ]
-    return lost + early
+    return lost + unwanted
 
 
 def find_leaks(history: History) -> list[Violation]:
@@ -306,14 +307,14 @@ def find_wrong_user_effects(history: History) -> list[Violation]:
 
 def find_recovery_failures(history: History) -> list[Violation]:
     """Find failures to recover in time after the last fault: unready nodes, unexpected exits and unfinished tasks."""
-    late = f"{history.recovery_timeout_s:g} s after the last fault"
+    overdue = f"{history.recovery_timeout_s:g} s after the last fault"
     violations = [
         Violation(message=f"{name} was not ready in time after the last fault") for name in history.unready_nodes
     ]
     if history.refused:
         violations.append(Violation(message=history.refused))
     if not history.accepts_submits:
-        violations.append(Violation(message=f"a submit was still unanswered {late}"))
+        violations.append(Violation(message=f"a submit was still unanswered {overdue}"))
     violations += [
         Violation(message=f"{fault.kind} ({', '.join(fault.names)}): {fault.trouble}")
         for fault in history.faults
@@ -323,6 +324,8 @@ def find_recovery_failures(history: History) -> list[Violation]:
         state = history.states.get(submit.key, TaskState.UNKNOWN)
         if not is_settled(submit.task_type, state):
             why = history.explained.get(submit.key, "")
-            message = f"task {submit.key} ({submit.task_type.value}) was still {state.value} {late}{why and ': '}{why}"
+            message = (
+                f"task {submit.key} ({submit.task_type.value}) was still {state.value} {overdue}{why and ': '}{why}"
+            )
             violations.append(Violation(message=message, keys=(submit.key,)))
     return violations

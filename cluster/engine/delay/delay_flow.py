@@ -2,7 +2,9 @@
 
 A *tier* is a Kafka topic in which every record waits equally long: 15 s, one minute, four minutes and so on. A task
 passes through ever shorter tiers, and spends its last seconds in an in-memory heap. Tasks with a delay under 15 s are
-written to the `near` topic, which has no wait. A node owns the partitions with the same `number` in all tiers together.
+written to the `near` topic, which has no wait. To *fire* a task is to take it from the heap and dispatch it.
+
+Partitions are owned by partition `number`: the node that owns number 3 reads partition 3 of every tier.
 
 `DelayFlow` does no I/O. It returns instructions (`Pause`, `Resume`, `Move` and `RunHere`), and its caller reports their
 results:
@@ -11,8 +13,8 @@ results:
                      -> due in 15 s or more  -> Move to the next tier
                      -> due sooner           -> heap
     read from `near` -> heap
-    heap -> due -> RunHere, for short tasks that run when due -> `ran`, or `requeue`
-                -> Move to the task topic, for all others     -> `moves_acked`
+    heap -> due -> RunHere, if this node accepts the task -> the caller calls `ran`, or `requeue` if it did not run
+                -> Move to the task topic otherwise       -> the caller calls `moves_acked`
 
 An offset *completes*, and may be committed, only when Kafka has acknowledged the moved record, or when the task has run
 and is *marked* as executed in the *ledger*, the state that Raft replicates. The partition's next owner therefore reads
@@ -54,7 +56,7 @@ MOVE_EARLY_MS = 250  # a record this close to the end of its wait moves now, bec
 MOVES_MAX = 10_000  # records sent and not acknowledged
 OPEN_OFFSETS_MAX = 200_000  # per partition; the heap may hold all of them
 CAPACITY_POLL_MS = 20  # the interval between checks for free capacity
-RESUME_REPEAT_MS = 2000  # the Kafka client can lose a seek, so it is repeated until the known record arrives
+RESUME_REPEAT_MS = 2000  # the Kafka client can lose a seek, so a resume is repeated until a record arrives
 CLOCK_SKEW_MS = 1000  # how far a previous owner's clock may have been ahead
 
 
@@ -67,7 +69,8 @@ class Routes:
         queue: Returns the queue of a task (its handler, priority, tenant and so on). Raises `RecordError` if the record
             contains no task.
         tier: Returns the topic of the tier with this wait.
-        room: Given a queue and a number of due tasks, returns how many of them may be offered to this node.
+        room: Given a queue and a number of due tasks, returns how many of them this node accepts for `RunHere`. It
+            accepts only short tasks, and only a limited number.
         dead: Returns the topic and the value for an unreadable record, given the reason and its bytes.
     """
 
@@ -114,10 +117,15 @@ class _Waiting(NamedTuple):
 class DelayFlow:
     """The state of the tier partitions that this node owns.
 
-    Both callbacks read the ledger. `executed(keys)` returns whether each key has been executed. `is_confirmed(text)`
-    returns whether an operator has replaced a record, given the text with which `replacement_of` identifies it.
+    Args:
+        routes: The destinations of the records.
+        executed: Returns for each key whether the ledger has it marked as executed.
+        is_confirmed: Takes the ID that `replacement_of` computes for a record. Returns whether the ledger confirms that
+            a replacement with this ID was stored, in which case the original record is dropped.
 
-    In `counters`, "fired" counts the tasks that became due, and "climbed" those that moved to another tier.
+    Attributes:
+        counters: The numbers of records that were "fired", moved to a shorter tier ("climbed"), "dropped" as executed
+            or replaced, and "undecodable".
     """
 
     def __init__(
@@ -136,7 +144,7 @@ class DelayFlow:
 
     @property
     def near(self) -> int:
-        """The number of tasks in the heap."""
+        """The number of tasks that are nearly due, that is, in the heap."""
         return len(self._heap)
 
     @property
@@ -179,8 +187,9 @@ class DelayFlow:
     def truncated(self, tier_partition: TierPartition, fresh: TierPartition, now_ms: int) -> None:
         """Handle a truncated log, in which new records reuse the offsets of lost ones.
 
-        `fresh` is the same Kafka partition under a new assignment number, and receives the new records. Records that
-        were already read still fire, even if Kafka has lost them.
+        A `TierPartition` identifies a Kafka partition during one *assignment*, a period of reading it. The new records
+        are read under the new assignment `fresh`, so that their offsets are not confused with the old ones. Records
+        that were already read under `tier_partition` still fire, even if Kafka has lost them.
         """
         former = self._partitions[tier_partition]
         former.is_truncated, former.paused_until_ms, former.resumed_ms = True, None, None
@@ -321,7 +330,8 @@ class DelayFlow:
     def _add_to_heap(self, record: MovingRecord, delayed: Delayed) -> list[Move]:
         """Put the task into the heap, or return a move to the dead-letter topic if the task is unreadable.
 
-        This is checked only shortly before it is due, because until then a newer node may be able to read it.
+        The task is decoded only now, shortly before it is due. While it moves through the tiers, its format may be one
+        that only an upgraded node can read, so it must not be dead-lettered there.
         """
         try:
             self._routes.queue(delayed)
@@ -335,7 +345,8 @@ class DelayFlow:
     ) -> int | None:
         """Return until when to pause the partition, or None to process the record now.
 
-        The tier's wait counts from a time that another node's clock wrote, so it is cut short at the task's due time.
+        A record's wait starts at `placed_ms`, which comes from the clock of the node that wrote it. That clock may be
+        ahead, so the pause never lasts beyond the task's due time.
         """
         if partition.wait_s is not None and not isinstance(delayed, RecordError):
             wait_ends_ms = min(leaves_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)

@@ -3,10 +3,18 @@
 The *ledger*, the state that Raft replicates, tracks each task by its integer ID, its *key*. A *claim* there gives one
 node the exclusive right to run the task, and a *mark* records its final outcome.
 
-A task needs a claim if its delivery guarantee (part of its `Terms`) requires one, if it is a retry, if its key has been
-claimed before, or if it may have started on another node. Such tasks go to the state machine `TaskLife`, in a
-`RecordsArrived` event. All others go to `FastPath`, in a `Delivered` event. So do tasks that are only to be marked
-instead of run, such as cancelled ones. Their *disposal* says what to do with them.
+A task needs a claim in any of these cases:
+
+- Its delivery guarantee (part of its `Terms`) is not at-least-once.
+- It is a retry. `envelope.after` is then the number of the attempt that failed, and otherwise 0.
+- Its key has been claimed before.
+- It may have started on another node: its record has the option `CLAIMED`, or is *suspect*. A suspect record has an
+  offset below `suspect_below`, and may have been running when a previous owner of the partition died.
+- The caller asks for claims on the whole batch (`must_claim`).
+
+Such tasks go to the state machine `TaskLife`, in a `RecordsArrived` event. All others go to the state machine
+`FastPath`, in a `Delivered` event. `FastPath` also gets the tasks that must not run at all, such as purged ones. Each
+of those has a *disposal*, which says whether to drop it or to dead-letter it.
 
 Usually a whole batch goes the same way. It is then decoded into *columns*, one list per field, in a single pass. Any
 other batch is sorted record by record.
@@ -60,7 +68,7 @@ class RecordSorter:
 
     Args:
         terms: The guarantees of the handlers.
-        claimed: The keys that `TaskLife` has. The view must stay current.
+        claimed: A live view of the keys that `TaskLife` currently holds.
         unwanted: Returns the keys that are being cancelled.
         rules: Returns the operators' current rules.
     """
@@ -75,14 +83,13 @@ class RecordSorter:
         self._terms, self._claimed, self._unwanted, self._rules = terms, claimed, unwanted, rules
 
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
-        """Return the events for a batch. `claims` has the latest claim of each key that has one."""
+        """Return the events for a batch. `claims` has the ledger's latest claim on each key that has one."""
         keys = decode_keys(records.keys)
-        # Records below `suspect_below` may have been running when a previous owner of the partition died.
         is_common_case = not claims and records.offsets[0] >= records.suspect_below
         columns = decode_columns(records.values) if is_common_case else None
         if keys is not None and columns is not None and self._none_is_dropped(records, keys, columns):
             terms = self._terms.terms_of(columns.handlers)
-            # {True} if all handlers are at-least-once, and {False} if none is.
+            # This set is {True} if all handlers are at-least-once, {False} if none is, and has both for a mixed batch.
             at_least_once = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
             if terms and (records.must_claim or at_least_once == {False}):
                 return [RecordsArrived(records=_records_to_claim(records, keys, columns, terms))]
@@ -127,6 +134,7 @@ class RecordSorter:
                 terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
             except HandlerError as error:
                 disposal, terms = disposal or DeadLetter(reason=str(error)), self._terms.terms_if_any(envelope.handler)
+            # Here, a first run is an at-least-once task that is not a retry and does not have the option `CLAIMED`.
             is_first_run = terms.guarantee is Guarantee.AT_LEAST_ONCE and not envelope.after
             is_first_run = is_first_run and CLAIMED not in envelope.options
             is_suspect = offset < records.suspect_below
@@ -134,9 +142,9 @@ class RecordSorter:
             # A further record of a key that `TaskLife` already has must go there too.
             if key in self._claimed or (disposal is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
-                # A suspect task may have killed the partition's previous owner. If it ran there without a claim, the
-                # ledger has no trace of that, so the death is counted here. Tasks with an order key or a per-tenant
-                # limit never run without a claim.
+                # Node deaths are counted per task, to find tasks that crash their node. Normally the ledger's claims
+                # reveal them. A suspect task that may have run without a claim left no trace there, so one death is
+                # counted here. Tasks with an order key or a per-tenant limit are exempt: they are always claimed.
                 is_always_claimed = origin.queue.ordered or (
                     bool(origin.queue.tenant) and envelope.handler in rules.tenants
                 )
@@ -179,18 +187,19 @@ def _record(
 ) -> Record:
     """Return the `Record` of a task that is to be claimed. `claim` is the latest claim of its key, if any."""
     task = task_of(key, envelope, records.origin.queue.priority, records.stored_s)
-    last_harmless_attempt = 0
-    if claim is not None and claim.after == envelope.after:
-        # At most the last two attempts can have ended in a node death: the latest one if its claim was never ended
-        # (`standing`), and the one before it if that may have run (`disturbed`). Each boolean subtracts one attempt.
+    last_harmless_attempt = 0  # no attempt up to this one ended in the death of its node
+    if claim is not None and claim.after == envelope.after:  # the claim was made for this same record
+        # Count back from the latest attempt. Subtract one if that attempt may have ended in a death, because its claim
+        # is still held or in doubt (`standing`). Subtract one more if an earlier attempt may have run (`disturbed`).
         last_harmless_attempt = claim.attempt - claim.standing() - claim.disturbed
     deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
     return Record(task, envelope.after, records.origin, offset, terms, value, deaths, retry_of, last_harmless_attempt)
 
 
 def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) -> Task:
-    """Return the run of a task, without its attempt number and lease."""
+    """Return the `Task` that the executor runs for this record. Its attempt number and lease are still 0."""
     options = envelope.options
+    # The number of failed attempts that certainly did not kill their process or fail a whole batch.
     answered = answered_of(options) if envelope.after else 0
     call = envelope.handler, envelope.arguments, envelope.kind, LEVELS[priority]
     details = expiry_of(options), stored_s, answered, trace_of(options), metadata_of(options)
@@ -200,7 +209,7 @@ def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) 
 def _records_to_claim(
     records: RawRecords, keys: Sequence[int], columns: Columns, terms: Mapping[str, Terms]
 ) -> list[Record]:
-    """Return the records of a batch in which none has options."""
+    """Return a `Record` for each task of a batch that was decoded into columns, and thus has no retries or options."""
     handlers, kinds, arguments, _ = columns
     level, zeros = LEVELS[records.origin.queue.priority], repeat(0)
     # The last fields of `Task`: level, lease, expires_ms, stored_s, answered, trace and metadata.

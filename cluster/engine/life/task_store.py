@@ -1,12 +1,12 @@
-"""Stores a node's claimed tasks by key, and their shared state: the session, its lease and cancellations.
+"""Stores a node's claimed tasks by key, together with the state of the node that affects all of them.
 
 A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
 node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
 outcome.
 
-Nearly all tasks are *undisturbed*: the first claim is granted, the run succeeds, and the mark is accepted.
-Such a task needs only a record and a state, because its attempt is 1 and its session is the current one. As soon as
-anything else happens to it, `get` permanently converts it to a `ClaimedTask`.
+Nearly all tasks are *undisturbed*: the first claim is granted, the run succeeds, and the mark is accepted. For such a
+task, only its Kafka record and its `State` are stored, because its attempt is always 1 and its session is the current
+one. As soon as anything else happens to the task, `get` permanently converts it to a full `ClaimedTask` object.
 """
 
 from __future__ import annotations
@@ -18,20 +18,22 @@ from quorate.cluster.engine.life.isolation import Isolation
 from quorate.cluster.engine.life.timers import Timers
 from quorate.consensus import Outcome
 
+# States that a task can be in only after a claim was granted. RUNNING is not one: a run may start without a claim.
 UNDER_A_CLAIM = (State.CHECKING, State.SETTLING, State.FAILING, State.RELEASING, State.DOUBTING)
 BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a handler runs or is about to
 
 
 class TaskStore:
-    """The tasks, whose number is bounded by what is dispatched. `now` is the time of the current event."""
+    """The claimed tasks of one node. The store has no size limit, because the node limits how many it dispatches."""
 
     def __init__(self) -> None:
         self.records: dict[int, Record] = {}  # for all tasks, undisturbed or not
         self.undisturbed: dict[int, State] = {}
         self.tasks: dict[int, ClaimedTask] = {}  # all others
-        self.now = 0.0
+        self.now = 0.0  # the time of the event that is being handled
         self.session = 0
-        self.lost_below = 0  # lower keys were issued by a lost ledger, so their earlier claims are unknown
+        # If the cluster once lost its ledger, the keys below this one date from before, and their claims are unknown.
+        self.lost_below = 0
         self.is_leased = True  # whether the session's lease is held
         self.is_stopping = False
         self.unwanted: Container[int] = frozenset()  # the keys that are being cancelled
@@ -45,7 +47,7 @@ class TaskStore:
         task = self.tasks.get(key)
         if task is None and (state := self.undisturbed.get(key)) is not None:
             task = ClaimedTask(record=self.records[key], state=state)
-            if state is not State.CLAIMING:
+            if state is not State.CLAIMING:  # its first claim was granted, so fill in the values that were implied
                 task.attempt, task.claims, task.session, task.outcome = 1, 1, self.session, Outcome.DONE
             self.tasks[key] = task  # add before deleting, because other threads read the task's state
             del self.undisturbed[key]
@@ -89,6 +91,8 @@ class TaskStore:
             assert task.key == key
             assert task.record is self.records[key]
             assert all(each.task.key == key and each is not task.record for each in task.duplicates)
+            # CLAIMING is the wait for a claim before a run. `is_claiming` means that the run started without a claim,
+            # and that one is being requested while it runs.
             if task.state is State.CLAIMING:
                 assert not task.is_claiming
             if task.state in UNDER_A_CLAIM:

@@ -3,7 +3,9 @@
 Running tasks are ordered by key and delayed tasks by due time, so their cursor is the last position of a page. Waiting
 tasks are merged from the partitions by submit time, and their cursor has the next offset of each partition.
 
-A *key* is a task's integer ID. An *envelope* is the content of a task's Kafka record.
+A *key* is a task's integer ID. An *envelope* is the content of a task's Kafka record; its field `after` is the number
+of the last failed attempt, or 0. A page `is_complete` unless tasks may be missing, for example because a node did not
+respond.
 """
 
 from __future__ import annotations
@@ -85,7 +87,7 @@ def size_of(view: UnfinishedView) -> int:
 
 
 class FirstTasks:
-    """Keeps the first page after a query's cursor, of tasks that arrive in any order.
+    """Builds one page from tasks that arrive in any order, by keeping those that come first after the query's cursor.
 
     Attributes:
         stop: The first position that did not fit, or None.

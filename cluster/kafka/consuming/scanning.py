@@ -1,4 +1,12 @@
-"""The scan: reads the owned partitions to their ends, and passes their records to the dispatching thread's inbox.
+"""Reads the Kafka partitions that this node owns, and passes their records to the inbox of the dispatching thread.
+
+This reading is called the *scan*. It covers the partitions that another thread has *opened*, by looking up where to
+start and adding an `OwnedLog` (called `log` below) to `OwnedLogs`. If Kafka turns out to have truncated a partition,
+the scan closes it, and the other thread opens it again.
+
+That thread also commits offsets and writes *checkpoints*: lists of a partition's unfinished offsets, stored as records
+in the partition itself. A commit may point to a checkpoint only after the scan has read it back. `log.saved` tracks the
+commits and checkpoints of a partition.
 
 While the inbox is full, the consumer is not polled, so the client library stops at its read-ahead limit. Each fetch
 takes a bounded share of every partition, so a large backlog does not starve the other partitions.
@@ -23,13 +31,13 @@ from quorate.cluster.values.log.log_events import LogInbox, Scanned
 from quorate.cluster.values.log.records import PartitionId
 
 SCAN_PROPERTIES = {
-    "fetch.wait.max.ms": 100,  # the first fetch of a new partition waits for the one that is in flight
+    "fetch.wait.max.ms": 100,  # short, because a new partition is not fetched until the current fetch has returned
     "queued.min.messages": 20_000,
     "queued.max.messages.kbytes": 8_192,
 }
-POLL_S = 0.05  # a record ends the wait immediately, but a newly opened partition does not
+POLL_S = 0.05  # short, because a poll returns early for a record, but not for a newly opened partition
 IDLE_S = 1.0
-BACKOFF_S = 0.002, 0.05  # the first and the longest wait
+BACKOFF_S = 0.002, 0.05  # the first and the longest wait while the inbox is full
 MISSING = {KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError._UNKNOWN_TOPIC, KafkaError._UNKNOWN_PARTITION}
 
 
@@ -43,7 +51,7 @@ class Scan:
     """
 
     def __init__(self, owned: OwnedLogs, inbox: LogInbox, errors: ReaderErrors, changed: Callable[[], None]) -> None:
-        """`changed()` is called when a partition has to be opened again or has a new commit."""
+        """`changed()` wakes the thread that opens partitions and commits offsets, when there may be work for it."""
         self._owned, self._inbox, self._errors, self._changed = owned, inbox, errors, changed
         self._assigned: Mapping[PartitionId, OwnedLog] = {}
         self._backoff_s = BACKOFF_S[0]
@@ -55,7 +63,7 @@ class Scan:
         self.wake.clear()
         self._follow_ownership(consumer)
         if not self._assigned:
-            self._handle(consumer.consume(100, 0))
+            self._handle(consumer.consume(100, 0))  # without partitions, this serves to collect errors
             self.wake.wait(IDLE_S)
         elif self._inbox.has_room():
             self._backoff_s = BACKOFF_S[0]
@@ -94,8 +102,9 @@ class Scan:
     def _deliver(self, log: OwnedLog, records: list[Message]) -> None:
         """Pass on one partition's records, or reopen the partition if its log was truncated."""
         saved, first, last_epoch = log.saved, records[0], epoch_of(records[-1])
-        # Fetching starts at the *anchor*, the last record that was already read. If it has a newer leader epoch now, or
-        # if any other old offset appears, the log was truncated.
+        # `log.position` is the next offset to scan. The first fetch starts one record earlier, at `log.anchor`, to
+        # detect truncation. If that record has a newer Kafka leader epoch than before, or if any other record below
+        # `log.position` arrives, the partition was truncated. Otherwise the anchor is skipped, as it was already read.
         if (first.offset() or 0) < log.position:
             is_replaced = saved.leader_epoch != UNKNOWN and epoch_of(first) > saved.leader_epoch
             if first.offset() != log.anchor or is_replaced:
@@ -109,8 +118,7 @@ class Scan:
             self.records += len(offsets)
             groups = [] if log.is_leaving else group_records(log.id[0], offsets, keys, values)
             self._owned.deliver(log, Scanned(log.partition, groups, log.position, records[0].timestamp()[1]))
-            # Some records were not passed on as tasks. They may be this node's checkpoints, which the next commit can
-            # name.
+            # Records that were not passed on as tasks may be checkpoints that a commit is waiting for.
             if sum(len(group.offsets) for group in groups) < len(offsets):
                 saved.scanned(offsets, values)
                 self._changed()

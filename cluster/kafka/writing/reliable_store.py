@@ -72,7 +72,7 @@ class ReliableStore(Generic[Context]):
     def send_again(self, now: float) -> None:
         """Retry the failed writes whose pause is over."""
         if self._to_retry:
-            due = [write for at, write in self._to_retry if at <= now]
+            due = [write for due_s, write in self._to_retry if due_s <= now]
             self._to_retry = [entry for entry in self._to_retry if entry[0] > now]
             for write in due:
                 self._send(write)

@@ -1,16 +1,17 @@
-"""The tasks that were dispatched to this node, from their delivery until they are completed or given back.
+"""Tracks the tasks that were dispatched to this node, until each is completed or *given back* to its queue unfinished.
 
-A task is *given back* when it returns to its queue unfinished. Until then it is in one of two state machines, under its
-*key* (its integer ID):
+A task is identified by its *key*, an integer ID. While it is in flight, one of two state machines holds it:
 
-- `FastPath` has the first runs of at-least-once tasks. They start without asking the other nodes, so they are called
+- `FastPath` holds the first runs of at-least-once tasks. They start without asking the other nodes, so they are called
   *unclaimed*.
-- `TaskLife` has all others, such as retries and exactly-once tasks. Before such a task runs, it is *claimed* in the
+- `TaskLife` holds all others, such as retries and exactly-once tasks. Before such a task runs, it is *claimed* in the
   ledger (the state that Raft replicates), so that no other node runs it.
 
-Both state machines *mark* a finished task as executed in the ledger. This module connects them, and offers their ready
-tasks to the *executor*, which runs them in worker processes. Only the node's *flow thread*, which dispatches all tasks,
-changes this object.
+Both state machines *mark* a finished task as executed in the ledger. Each has a driver that makes its calls to the
+ledger and Kafka: `_unclaimed` drives `_fast_path`, and `_claimed` drives `life`. This module connects these parts, and
+offers their ready tasks to the *executor*, which runs them in worker processes.
+
+Only the node's *flow thread*, which dispatches all tasks, changes this state. One pass of its loop is called a *turn*.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from quorate.cluster.engine.dispatch.instructions import AssignmentId
-from quorate.cluster.engine.life import events as claims
+from quorate.cluster.engine.life import events as life_events
 from quorate.cluster.engine.life.claimed_task import State
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import Complete, Event, GiveBack
@@ -50,10 +51,14 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the two state machines to the executor, the ledger and Kafka.
 
+    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin` and `keys`.
+
     Attributes:
+        life: The state machine of the claimed tasks.
+        state: A view of the node's current state, such as which queues are paused.
         sorter: Chooses the state machine for each dispatched record.
         router: Passes records and outcomes to the right state machine, and moves tasks between the two.
-        settled: Records that were completed or given back. The caller takes them out.
+        settled: Records that were completed or given back. The caller reads and clears this list.
         is_stopping: True once the node is stopping, after which nothing is offered to the executor.
     """
 
@@ -101,7 +106,7 @@ class TasksInFlight:
         }
 
     def retried(self) -> dict[str, int]:
-        """Return the number of retries by handler. Any thread may call this and the next five methods."""
+        """Return the number of retries by handler."""
         return dict(self._claimed.failures.retried)
 
     def died(self) -> Counter[str]:
@@ -133,35 +138,41 @@ class TasksInFlight:
         return self._claimed.wait_s(now, self._unclaimed.wait_s(now, longest_s))
 
     def follow_cancellations(self, now: float) -> None:
-        """Call this first in each turn, so that no task starts after the node has acknowledged its cancellation."""
-        if self._cancels.refresh():
-            self._claimed.handle(claims.CancelsChanged(keys=self._cancels.unwanted()), now)
+        """Apply changes in the set of cancelled tasks.
 
-    def deliver(self, events: Iterable[Event | claims.RecordsArrived], now: float) -> None:
+        Call this first in each turn, so that no task starts after the node has acknowledged its cancellation.
+        """
+        if self._cancels.refresh():
+            self._claimed.handle(life_events.CancelsChanged(keys=self._cancels.unwanted()), now)
+
+    def deliver(self, events: Iterable[Event | life_events.RecordsArrived], now: float) -> None:
         """Pass dispatched records to the state machine that `sorter` has chosen for them."""
         for event in events:
-            if isinstance(event, claims.RecordsArrived):
+            if isinstance(event, life_events.RecordsArrived):
                 self._report_fast_path(now)
                 self.router.arrived(event, now)
             else:
                 self._unclaimed.handle(event)
 
     def revoke(self, assignment_id: AssignmentId, now: float) -> None:
-        """Start no more tasks from a partition that was lost, or from another node that has ended its loan of them.
+        """Stop starting the tasks of an assignment that has ended.
 
-        Those that are running are claimed, so that no other node starts them too.
+        An assignment is either a partition that this node owned, or tasks that another node lent to it. Those of its
+        tasks that are already running are claimed, so that no other node starts them too.
         """
         running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(assignment_id)))
         self.router.adopt(running, now, is_revoked=True)
-        self._claimed.handle(claims.Revoked(assignment_id=assignment_id), now)
+        self._claimed.handle(life_events.Revoked(assignment_id=assignment_id), now)
 
     def stopping(self, now: float) -> None:
-        self._claimed.handle(claims.Stopping(), now)
+        """Give back the claimed tasks that have not started, because the node is stopping."""
+        self._claimed.handle(life_events.Stopping(), now)
 
     def turn(self, now: float, *, is_awaited: bool) -> None:
         """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
 
-        `is_awaited` says whether anything waits for the marks of these tasks.
+        `is_awaited` says whether anything may be waiting for tasks to be marked, such as a client that wants a result.
+        If not, the fast path sends its marks less often.
         """
         self._unclaimed.turn(now, is_awaited=is_awaited or self.is_stopping)
         self._report_fast_path(now)
@@ -187,7 +198,7 @@ class TasksInFlight:
         """Tell `TaskLife` whether the fast path is busy, because a task that must run alone waits for it."""
         if (is_busy := len(self._fast_path) > 0) != self._is_fast_path_busy:
             self._is_fast_path_busy = is_busy
-            self._claimed.handle(claims.FastPathBusy(is_busy=is_busy), now)
+            self._claimed.handle(life_events.FastPathBusy(is_busy=is_busy), now)
 
     def _offer(self, now: float) -> None:
         """Offer the ready tasks to the executor.
@@ -195,11 +206,11 @@ class TasksInFlight:
         Cancelled tasks are not offered, and neither is any task while the node stops. They are treated as if the
         executor had returned them without running them.
         """
-        runs, cancelled = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
-        has_claimed = bool(self._pending or self._claimed.runs)
+        runs, returned = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
+        may_have_claimed = bool(self._pending or self._claimed.runs)
         self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
-        if has_claimed and not self.is_stopping:
-            runs = self._with_capacity(runs, cancelled)
+        if may_have_claimed and not self.is_stopping:
+            runs = self._with_capacity(runs, returned)
         while runs and not self.is_stopping:
             try:
                 self._executor.offer(runs[:OFFER_TASKS_MAX])
@@ -212,17 +223,18 @@ class TasksInFlight:
             except ExecutorStopped:
                 if not self.is_stopping:
                     raise
-        if runs or cancelled:
-            self.router.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + cancelled], now)
+        if runs or returned:  # `runs` is empty by now, unless the node is stopping
+            self.router.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + returned], now)
 
     def _with_capacity(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
-        """Return the tasks to offer now, and keep retries and checked tasks in `_pending` if they have no free slot.
+        """Return the tasks to offer now. Hold back those that may need a check, if no worker slot is free for them.
 
-        Before such a task runs, its *check* (a user's function) may have to look for the effect of an earlier attempt.
-        Meanwhile, its worker slot may go to another task. If it then waited in the executor's queue, the executor would
-        return it, and it would be checked again and again. In `_pending` it gets the next free slot.
+        A *check* is a user's function that looks for the effect of an earlier attempt. It may precede a retry, and
+        for some handlers also the first attempt. During the check, another task may take the worker
+        slot. The checked task would then wait in the executor's queue, be returned from there, and need another check,
+        possibly many times. It therefore waits in `_pending`, where it gets the next free slot.
 
-        Tasks that are paused or can no longer run here are appended to `returned`.
+        If the queue of such a task is paused or can no longer run here, the task is appended to `returned` instead.
         """
         capacity, ready = self._executor.capacity(), []
         for task in runs:

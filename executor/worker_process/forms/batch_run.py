@@ -1,11 +1,17 @@
-"""The tasks of one call of a batch handler in a worker process: their admission, cancellation and results.
+"""Tracks the tasks of one batch while a worker process runs it, and reports their results.
 
-A *batch handler* takes many tasks in one call, as a list of `Call` objects. Each task has its own row in the *slot
-table*, the shared memory from which the node sees what is running, even after a crash.
+A *batch handler* is a function that processes many tasks in one invocation. It receives a list with one `Call` object
+per task, and returns one result or exception for each. The worker uses a `BatchRun` around that invocation:
 
-A task is not *admitted* if its arguments are invalid, it has expired, or the node has lost its *lease* (the
-time-limited right to run it). Such a task is reported before the call, so that a crash of the call cannot be attributed
-to it.
+1. `begin` *admits* each task that may start: its arguments are valid, it has not expired, and the node still has its
+   *lease* (the time-limited right to run it). The other tasks are reported immediately, so that they are not blamed if
+   the handler crashes the process.
+2. The worker invokes the handler. Meanwhile each admitted task has a row in the *slot table*, the shared memory from
+   which the node sees what is running, even after a crash. `end` clears those rows.
+3. `returned` reports the results if the handler returned, and `raised` reports the failure if it raised an exception.
+
+A task is identified by its `number`, which it got when it was sent to this worker. A `sample` holds the measurements of
+the whole invocation, such as its CPU time.
 """
 
 from __future__ import annotations
@@ -26,13 +32,17 @@ from quorate.executor.worker_process.task_context import TaskContext
 
 
 class BatchRun:
-    """One call of a batch handler.
+    """One invocation of a batch handler.
 
-    The thread that receives the node's commands calls `cancel`, and the main thread calls everything else. `tasks`
-    holds the number of each task, and its `Task` fields as a list.
+    The thread that receives the node's commands calls `cancel`, and the main thread calls everything else.
+
+    Args:
+        services: The worker's shared objects, such as the slot table and the sender of results.
+        call: The handler to invoke.
+        tasks: For each task, its number and the fields of its `Task` as a list.
 
     Attributes:
-        members: The admitted tasks by number, in the order of the calls.
+        members: The admitted tasks by number, in the order in which the handler receives them.
     """
 
     def __init__(self, services: Services, call: HandlerCall, tasks: Sequence[tuple[int, list[Any]]]) -> None:
@@ -46,11 +56,11 @@ class BatchRun:
 
     @property
     def is_cancelled(self) -> bool:
-        """Whether every task of the call has been cancelled, so that interrupting it harms no other task."""
+        """Whether every admitted task has been cancelled, so that interrupting the handler harms no other task."""
         return self._cancelled.issuperset(self.members)
 
     def begin(self, is_interrupted: Callable[[], bool]) -> list[Call]:
-        """Report the tasks that must not start, show the others as running, and return their calls."""
+        """Report the tasks that must not start, enter the others in the slot table, and return their `Call` objects."""
         services, table, calls = self._services, self._services.table, list[Call]()
 
         def is_cancelled(number: int) -> bool:
@@ -70,14 +80,15 @@ class BatchRun:
         if len(calls) < len(self._tasks):
             services.results.flush_and_wait()
         now_s = time.monotonic()
-        table.starts[0] = 0.0  # the caller had marked the first task as running, but it may not have been admitted
+        # The caller has already set the start time of row 0. Clear it, in case no task was admitted.
+        table.starts[0] = 0.0
         for row, number in enumerate(self.members):
             table.last_started = table.numbers[row] = number
             table.starts[row] = now_s
         return calls
 
     def end(self) -> float:
-        """Stop showing the tasks as running, and return the time that they spent in `Context.io` blocks."""
+        """Clear the tasks' rows in the slot table, and return the time that the tasks spent in `Context.io` blocks."""
         table = self._services.table
         for row, context in enumerate(self.members.values()):
             table.starts[row], table.numbers[row] = 0.0, 0
@@ -86,7 +97,10 @@ class BatchRun:
         return sum(context.io_s for context in self.members.values())
 
     def returned(self, values: Sequence[object], sample: Sample | None, output: str | None) -> None:
-        """Report each task's result or exception. The first task and the failed ones get the call's output."""
+        """Report the handler's result or exception for each task.
+
+        `output` is the text that the handler printed. It is attached to the first task and to every failed one.
+        """
         results, first_output = self._services.results, output
         for (number, context), value in zip(self.members.items(), values, strict=True):
             if isinstance(value, BaseException):
@@ -94,14 +108,15 @@ class BatchRun:
                 results.fail(number, context.fields, self._call, value, interrupt, sample, output)
             else:
                 results.succeed(number, context.fields, value, sample, first_output)
-            sample = first_output = None  # the call's measurement is reported only once
-            if results.held_bytes > FLUSH_BYTES:  # together they may exceed a frame, or the worker's memory limit
+            sample = first_output = None  # only the first task gets these
+            # Send large results early. All together, they could exceed the size of a message or the memory limit.
+            if results.held_bytes > FLUSH_BYTES:
                 results.flush_and_wait()
 
     def raised(self, error: BaseException, why: Interrupt | None, sample: Sample | None, output: str | None) -> None:
-        """Report the failure of the whole call for each task, and once to the `@on_failure` hooks.
+        """Report the exception that the handler raised: as a failure of each task, and once to the `@on_failure` hooks.
 
-        `why` is the timeout or cancellation that interrupted the call, if any.
+        `why` is the timeout or cancellation that interrupted the handler, if any.
         """
         results = self._services.results
         failed = failed_call(self._call, error, why, len(self.members))

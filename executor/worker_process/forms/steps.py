@@ -1,7 +1,7 @@
-"""Drives a coroutine step by step to measure it. A *step* is the code that runs between two suspensions.
+"""Wrappers that drive a coroutine step by step. A *step* is the code that runs between two suspensions.
 
-All coroutines of a loop share one thread, so its CPU clock must be read around each step. A long step blocks all other
-coroutines.
+`Steps` only guards against forks, and `MeasuredSteps` also measures the coroutine. All coroutines of a loop share one
+thread, so the thread's CPU clock must be read around each step. A long step blocks all other coroutines.
 """
 
 from __future__ import annotations

@@ -41,11 +41,12 @@ class FailureReports:
         self.dropped = 0
 
     def run_failed(self, task: Sequence[Any], error: BaseException, status: Status, fault: Fault | None) -> None:
-        """Report a failed or timed-out run, except for `RetryLater` and signature mismatches."""
+        """Report a failed or timed-out run, unless it raised `RetryLater` or had wrong arguments (`MISFIT`)."""
         is_exempt = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
         if status in (Status.FAILED, Status.TIMED_OUT) and not is_exempt:
             _, key, attempt, name, *_ = task
-            handler = checked_handler(name) or name  # a handler's check is reported under the handler's name
+            # A check (the function that looks for an earlier attempt's effect) is reported under its handler's name.
+            handler = checked_handler(name) or name
             self.report(Failure(handler=handler, key=key, attempt=attempt, error=error))
 
     def report(self, failure: Failure) -> None:
@@ -85,7 +86,7 @@ class FailureReports:
 
     def _call(self, hook: Callable[[Failure], Any], failure: Failure) -> None:
         capture = self._output.capture()  # keeps the hook's output out of the next task's
-        # The first four fields of a `Task`, with which the hook's log lines are labeled. `seq` is not used.
+        # These are the first four fields of a `Task`. The last three label the hook's log lines.
         capture.task = (0, failure.key, failure.attempt, failure.handler)
         self._output.enter(capture)
         try:
@@ -95,4 +96,4 @@ class FailureReports:
         except BaseException:
             print(f"@on_failure {qualified_name(hook)} failed:", file=sys.stderr)
             traceback.print_exc()
-        capture.take()
+        capture.take()  # discard the captured output

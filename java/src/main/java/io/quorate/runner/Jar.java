@@ -57,7 +57,7 @@ public final class Jar {
         return Payload.encode(all);
     }
 
-    /** Returns the handler at this index of {@link #declared}. */
+    /** Returns the handler at this index of {@link #declared}, as a {@link Call} with the given name. */
     public Call call(int index, String name) {
         return new Call(handlers.get(index), name, loader);
     }
