@@ -55,8 +55,8 @@ def _python(form: Form, module: str = "noop_handlers") -> Source:
 class Kind:
     """A kind of runner.
 
-    `start` creates an executor whose `noop` handler uses it. `target` is in tasks per second. `share` reduces the
-    number of tasks for slow runners.
+    `start` creates an executor whose `noop` handler uses it. `target` is in tasks per second. `share` is the
+    fraction of the planned tasks to run, which is below 1 for slow runners.
     """
 
     start: Callable[[], AbstractContextManager[StandaloneExecutor]]
@@ -128,8 +128,9 @@ def main() -> None:
     parser.add_argument("--threads", action="store_true", help="break the CPU time down by thread for each kind")
     options = parser.parse_args()
     plan = QUICK if options.quick else FULL
-    for name in (options.only or KINDS) if options.threads else ():
-        show_threads(name, plan)
+    if options.threads:
+        for name in options.only or KINDS:
+            show_threads(name, plan)
     values, skip_reason = Values(list), dict[str, str]()
     for _ in range(plan.rounds):
         for name in options.only or KINDS:
@@ -143,8 +144,8 @@ def main() -> None:
             values[f"{name}_per_s"], "1/s", KINDS[name].target, skip_reason=skip_reason.get(name, "")
         )
         for percent in (50, 99):
-            each = f"{name}_p{percent}_us"
-            figures[each] = figure(values[each], "us", skip_reason=skip_reason.get(name, ""))
+            metric = f"{name}_p{percent}_us"
+            figures[metric] = figure(values[metric], "us", skip_reason=skip_reason.get(name, ""))
     print_report("runners", plan.rounds, figures, as_json=options.json)
 
 

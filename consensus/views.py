@@ -58,11 +58,11 @@ class LedgerStatistics:
         last_applied: The index of the last entry applied to the local replica.
         log_length: The number of entries in the local log.
         session: This node's session number, or `None`.
-        executed_count: The number of executed keys.
-        high_water: The lowest key that has not been reserved.
+        executed_count: The number of keys whose tasks have finished, with any outcome.
+        high_water: The lowest key that has not been reserved for a task yet.
         claims_count: The number of keys that have a `Claim`, in any state.
         in_doubt_count: The number of keys in doubt.
-        bindings_count: The number of stored unique values.
+        bindings_count: The number of unique values (deduplication keys) that are bound to a key.
         double_effect_count: The number of possible double effects ever recorded.
         state_hash: A hash of the applied entries and their answers. It is equal on nodes with the same `last_applied`.
         members: The addresses of the voting members.

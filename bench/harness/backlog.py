@@ -36,7 +36,10 @@ FILL_WITHIN_S = 60.0
 
 @contextlib.contextmanager
 def bench_broker(where: Path | None) -> Iterator[str]:
-    """Yield the address in $QUORATE_KAFKA, or that of a temporary broker whose files are on a disk."""
+    """Yield the address in $QUORATE_KAFKA, or that of a temporary broker whose files are on a disk.
+
+    `where` is the directory in which to create those files, or None for /var/tmp.
+    """
     address = os.environ.get("QUORATE_KAFKA")
     if address:
         yield address
@@ -108,6 +111,7 @@ def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atom
     for start in range(0, len(keys), FILL_RECORDS):
         by_partition: defaultdict[int, list[dict[str, Any]]] = defaultdict(list)
         for key in map(encode_key, keys[start : start + FILL_RECORDS]):
+            # Groups of `TASKS_TOGETHER` consecutive keys share a partition.
             by_partition[partition_of(key, TASKS_TOGETHER, partitions)].append({"key": key, "value": record})
         for partition, records in by_partition.items():
             queued += producer.produce_batch(topic, records, partition=partition)

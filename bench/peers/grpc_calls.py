@@ -1,8 +1,9 @@
 """A minimal gRPC client that keeps a fixed number of calls in flight, on one thread and one connection.
 
-grpcio with 64 threads uses half a core and reaches half of a Go client's throughput, which would make etcd look slower
-than it is. Here a call is one precomputed HEADERS frame and one DATA frame. Responses are only counted: a stream that
-ends with data has succeeded, because gRPC errors carry none. This is suitable only for benchmarks on loopback.
+It generates the load for the etcd benchmark. grpcio with 64 threads uses half a core and reaches half of a Go client's
+throughput, which would make etcd look slower than it is. Here a call is one precomputed HEADERS frame and one DATA
+frame. Responses are only counted: a stream that ends with data has succeeded, because gRPC errors carry none. This is
+suitable only for benchmarks on loopback.
 """
 
 from __future__ import annotations

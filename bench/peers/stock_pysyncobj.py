@@ -24,6 +24,8 @@ POLL_INTERVAL_S = 0.02
 
 
 class Claims(SyncObj):  # type: ignore[misc]
+    """The replicated state: a table of the tasks that have been claimed."""
+
     def __init__(self, listen: str, others: list[str], directory: Path) -> None:
         conf = SyncObjConf(
             appendEntriesUseBatch=False, journalFile=str(directory / "journal"), fullDumpFile=str(directory / "dump")

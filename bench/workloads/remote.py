@@ -24,7 +24,7 @@ END_OF_HEAD = b"\r\n\r\n"
 
 @contextmanager
 def grpc_worker(workers: int) -> Iterator[StandaloneExecutor]:
-    """Yield an executor that is served by one `quorate worker` process."""
+    """Yield an executor that is served by one `quorate worker` process. `workers` is passed on to `Executor`."""
     standalone = StandaloneExecutor(Lane.CPU_SHORT, workers=workers)
     port = standalone.executor.listen("127.0.0.1:0")
     node = f"127.0.0.1:{port}"

@@ -2,7 +2,7 @@
 
 A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. In a log entry, `kept` says whether
 all invariants held, and `broken` counts the violations of each. A fault's *recovery time* runs from its end until all
-earlier tasks have run.
+tasks that were due by then have run.
 """
 
 from __future__ import annotations
@@ -88,10 +88,13 @@ def summary_of(runs: Sequence[Run]) -> str:
     waits = [wait_s for found in by_kind.values() for wait_s in found]
     hours = sum(run["minutes"] for run in runs) / 60
     tasks = sum(sum(run["tasks"].values()) for run in runs)
-    maintained = sum((Counter(run.get("maintenance", {})) for run in runs), Counter[str]())
+    maintenance_counts = sum((Counter(run.get("maintenance", {})) for run in runs), Counter[str]())
     lines = [
         f"{len(runs)} runs, {hours:.1f} hours of faults, {tasks:,} tasks. {_violation_summary(runs)}",
-        *(f"Maintenance during {count} of the faults: {action}." for action, count in sorted(maintained.items())),
+        *(
+            f"Maintenance during {count} of the faults: {action}."
+            for action, count in sorted(maintenance_counts.items())
+        ),
         "",
         "| Fault | Count | Recovery p50 | Recovery p99 | Recovery maximum |",
         "|---|---|---|---|---|",

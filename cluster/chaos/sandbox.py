@@ -34,7 +34,9 @@ from quorate.cluster.values.views import NodeView
 LEADER_WITHIN_S = 3.0  # short, so that a cluster without a leader does not delay a fault for long
 WORKER_WITHIN_S = 10.0  # the node may have just started
 SHUTDOWN_S = 20.0  # time for a node to shut down, in addition to its grace period
-LEDGER_TIMEOUT_S = 60.0  # time until a node writes to its ledger; on a busy machine the others may still be starting
+# How long to wait for a node to catch up with the ledger, or to exit because it cannot write to it. This is generous,
+# because on a busy machine the other nodes may still be starting.
+LEDGER_TIMEOUT_S = 60.0
 POLL_S = 0.1
 LARGE_SUBMIT_TIMEOUT_S, LARGE_TASK_BYTES = 2.0, 100_000
 FEW_DESCRIPTORS = 3  # only stdin, stdout and stderr
@@ -49,7 +51,7 @@ class Sandbox:
     `grace_s` is the nodes' grace period for a shutdown.
 
     Attributes:
-        is_aborted: Set when the run is aborted, to stop an operator action that runs during a fault.
+        is_aborted: Set when the run is aborted, to stop a rolling restart or membership change that is in progress.
         peers: The Raft address of each node, by name.
         addresses: The nodes' API addresses, separated by commas.
     """

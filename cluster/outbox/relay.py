@@ -1,5 +1,7 @@
 """`Relay`: submits committed outbox rows and then deletes them.
 
+The *outbox* is a table to which an application writes tasks, as rows, in its own database transaction.
+
 Each round takes rows in order, submits them in one call, and deletes those that the cluster has stored. The process may
 die at any step: a remaining row is submitted again with the same key and is therefore the same task. For the same
 reason, several relays may share a table. In PostgreSQL, a round locks its rows and other relays skip them. SQLite has a
@@ -43,9 +45,9 @@ from quorate.cluster.watched_thread import WatchedThread
 POLL_S = 0.1  # poll interval; a task waits half of it on average, and a poll costs the database 0.1 ms
 RECONNECT_S = 1.0  # pause after a database error
 ROWS_MAX = 1000  # per round, so that they fit in one call
-KEYS_S = 1.0  # timeout for reserving keys; an election takes a tenth of it
+KEYS_S = 1.0  # timeout for reserving keys; about ten times as long as a leader election
 SUBMIT_S = 5.0  # bounds how long rows stay locked and how long stopping takes
-QUIET_S = 10.0  # an outage ends after this long without an error; a failing round takes 6 s
+QUIET_S = 10.0  # an outage ends after this long without an error; longer than a failing round, which takes 6 s
 
 _log = logging.getLogger(__name__)
 
@@ -175,6 +177,7 @@ class Relay:
     def _submit(self, database: Database, rows: Sequence[OutboxRow]) -> dict[str, RowUpdate]:
         """Submit the rows' tasks, and return the new values of the rows that stay in the table, by ID."""
         now_ms = time.time() * 1000
+        # `task_of` returns a `RowUpdate` instead of a `NewTask` for a row that cannot be submitted.
         converted = [(row, task_of(row, now_ms)) for row in sorted(rows, key=lambda row: row.id)]
         updates = {row.id: task for row, task in converted if isinstance(task, RowUpdate)}
         # Postpone the rows that would overtake an earlier row with the same order key that is not in this batch.

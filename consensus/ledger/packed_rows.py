@@ -1,4 +1,7 @@
-"""A compact sorted table of `(key, a, b)` rows of 64-bit integers. It stores which node may run which task.
+"""A compact sorted table of `(key, a, b)` rows of 64-bit integers.
+
+`claim_rows.py` uses it to store which node may run which task: the key is a task's ID, and the claim is packed into the
+two values `a` and `b`. This module does not interpret them.
 
 An outage can leave a million rows, so each takes only about 26 bytes. A dict of objects would take 200 bytes per row,
 and one large array would move megabytes on each insert.
@@ -71,7 +74,7 @@ class PackedRows:
         chunk_keys, values, position = array("Q"), array("Q"), 0
         end = -1  # the first key of the next chunk, or -1 if there is none
         for key in keys:
-            if key >= end >= 0 or not found:  # the key is beyond the current chunk, or it is the first key
+            if (end >= 0 and key >= end) or not found:  # the key is beyond the current chunk, or it is the first key
                 chunk_index = bisect_right(self._first_keys, key) - 1
                 chunk_keys, values = self._chunks[chunk_index] if chunk_index >= 0 else (array("Q"), array("Q"))
                 position = 0

@@ -2,17 +2,18 @@
 
 The *journal* is the Raft log, stored in numbered *segment* files.
 
-The files `vote.0` and `vote.1` each have a header and the checksummed body `[counter, term, vote, first segment, last
-segment, synced bytes]`. They are overwritten and flushed one after the other, so one is always intact. Losing one slot
-is harmless, because nothing is sent until both are written. If both are corrupt, the node refuses to start.
+The *slots* are the files `vote.0` and `vote.1`. Each has a header and the checksummed body `[counter, term, vote, first
+segment, last segment, synced bytes]`. They are overwritten and flushed one after the other, so one is always intact.
+Losing one slot is harmless, because nothing is sent until both are written. If both are corrupt, the node refuses to
+start.
 
 A log cannot reveal by itself that its end is missing. The slots therefore also record the oldest and newest segment,
 and how far the newest was flushed. They are written when a segment starts, when old segments are deleted, with each
 vote, and at a graceful shutdown.
 
-Between those writes, the *end mark* `[segment, synced bytes]` after the first slot is updated after every flush of the
-journal. It is not flushed itself, so it costs one `pwrite`. It survives a killed process. After a power failure it is
-either still true or unreadable, and an unreadable mark is ignored.
+`vote.0` also has an *end mark*, `[segment, synced bytes]`, which is updated after every flush of the journal. The mark
+is not flushed itself, so it costs one `pwrite`. It survives a killed process. After a power failure it is either still
+true or unreadable, and an unreadable mark is ignored.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from quorate.consensus.storage.records import (
 
 SLOT_NAMES = ("vote.0", "vote.1")
 SLOT_BYTES = 512  # one sector; a node ID is far shorter
-_END_MARK_OFFSET = 2 * SLOT_BYTES  # in its own sector after the header and slot, so a torn mark cannot damage a vote
+_END_MARK_OFFSET = 2 * SLOT_BYTES  # in its own sector after the header and body, so a torn mark cannot damage a vote
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -41,9 +41,9 @@ class HttpCheck:
             an `Answer` or a `CheckResult`. A body larger than 1,000,000 bytes means unknown.
         headers: Headers for the status request, such as credentials, or a function that returns them for each request.
             Their values never appear in answers or logs.
-        header: Name of the header that carries the idempotency key.
-        is_fencing: Whether the service deduplicates requests by idempotency key. If it does not, pass `False` and set
-            `settle_s`.
+        header: Name of the header that carries the idempotency key in the handler's own request.
+        is_fencing: Whether the service deduplicates requests by idempotency key, so that a request that arrives after
+            the check cannot cause a second effect. If it does not, pass `False` and set `settle_s`.
         settle_s: Seconds to wait for a late request to become visible before the check is called.
         timeout_s: Time limit for the whole lookup in seconds, not counting name resolution.
         scope: Name that separates clusters which share the service: up to 64 letters, digits, dots and underscores.

@@ -69,7 +69,10 @@ class HandlerTable:
     def split_runnable(
         self, tasks: Sequence[Task], handlers: Mapping[str, Handler]
     ) -> tuple[Sequence[Task], list[Refusal]]:
-        """Split tasks into those that `handlers` can run and refusals, each with its status and error message."""
+        """Return the tasks that can run, and a refusal with a status and an error message for each of the others.
+
+        `handlers` is the table in which the tasks' handler names are looked up, such as `self.handlers`.
+        """
         # Indexes are faster than attributes: 3 is `handler` and 4 is `arguments`.
         accepted = [task for task in tasks if task[3] in handlers and len(task[4]) <= PAYLOAD_BYTES_MAX]
         if len(accepted) == len(tasks):

@@ -3,12 +3,15 @@
 A *kind* is a named subset of a handler's tasks. `Classifier` uses these statistics to label it as short or long, by
 comparing its p95 run time with a threshold, the *cutoff*.
 
-The half-life is 60 s or 200 runs, whichever is longer, so a handler that runs once an hour is not forgotten. Instead of
-shrinking the old data, each new run gets a larger weight (`_gain`), which works because only ratios are read.
+Old runs count less than new ones: their weight halves with every *half-life*. A half-life has passed only when 60 s
+have elapsed and 200 runs have also been measured, so the history of a handler that runs once an hour is not forgotten.
+Rather than shrink every sum on each update, the code gives each new run a larger weight, `_gain`. The result is the
+same, because only ratios are read.
 
-Each update decays the data by the elapsed time or by the number of new runs, whichever gives less decay. The unused
-part of the other measure carries over (`_carried_time`, `_carried_runs`); without that, runs that arrive in bursts
-would decay too slowly. The carry-over is capped, so that the first runs after a pause do not erase the history.
+Each update computes two numbers of half-lives, one from the elapsed time and one from the new runs, and applies the
+smaller. The excess of the larger is saved for the next update. This matters for runs that arrive in bursts: within a
+burst almost no time passes, and between bursts there are no runs, so the data would otherwise decay too slowly. The
+saved amount is capped, so that the first runs after a long pause do not erase the history.
 
 An *overrun* is a run that takes much longer than a short task should. While it is unfinished, it counts with the time
 that it had reached, so that the handler can be labeled long before the run ends.
@@ -25,7 +28,8 @@ from quorate.executor.task import Sample
 HALF_LIFE_S = 60.0
 HALF_LIFE_RUNS = 200
 CARRIED_HALF_LIVES_MAX = 0.1
-EDGE_S = 0.025  # every cutoff is this times a power of two, so each threshold is a bucket edge
+# Every bucket edge is `EDGE_S` times a power of two. So is every cutoff, which therefore never falls inside a bucket.
+EDGE_S = 0.025
 BUCKETS = 32
 _EDGE_BUCKET = 14  # the bucket that ends at EDGE_S: the first ends at 1.5 us, the last begins at 27 min
 EDGES_S = tuple(EDGE_S * 2.0 ** (number - _EDGE_BUCKET) for number in range(BUCKETS))
@@ -46,10 +50,13 @@ def bucket(wall_s: float) -> int:
 
 
 class Statistics:
-    """Decaying run statistics. `cpu_s`, `blocked_s`, `run_queue_s` (waiting for a core) and `io_s` are means per run.
+    """The run statistics of one handler and kind.
+
+    The attributes are lifetime totals, which do not decay. The properties describe recent runs: `cpu_s`, `blocked_s`,
+    `run_queue_s` (waiting for a core) and `io_s` are decaying means per run.
 
     Attributes:
-        runs: Number of finished runs. This and the other attributes are totals that do not decay.
+        runs: Number of finished runs.
         samples: Number of those runs that were measured.
         exact_samples: Number of samples that no other task in the same process affected.
     """
@@ -64,7 +71,7 @@ class Statistics:
         self._recent: deque[Sample] = deque(maxlen=RECENT_RUNS)
         self._unfinished: deque[float] = deque(maxlen=UNFINISHED_MAX)  # elapsed seconds of unfinished overruns
         self._last_s = 0.0  # when samples were last added
-        self._carried_time = self._carried_runs = 0.0  # in half-lives
+        self._carried_time = self._carried_runs = 0.0  # the half-lives that were saved for the next update
         self._clear()
 
     def _clear(self) -> None:
@@ -109,7 +116,7 @@ class Statistics:
         count = 0
         wall = square = cpu = blocked = run_queue = io = memory = 0.0
         for sample in samples:
-            # Indexes are faster than attributes. The variable that each field is added to shows its name.
+            # Indexes are faster than attributes. The fields of a `Sample` are in the order of the sums below.
             wall_s = sample[0]
             count += 1
             wall += wall_s
@@ -189,6 +196,9 @@ class Statistics:
         """The mean wall time, or 0.0 if nothing has been measured. See also `estimate_s`."""
         return (self._wall / self._gain + sum(self._unfinished)) / max(self.weight, 1.0)
 
+    # The means below divide by `_weight`, but at least by `_gain`, which is the weight of one new run. That avoids a
+    # division by zero when there are no samples.
+
     @property
     def mean_square_s2(self) -> float:
         """The mean of the squared wall time."""
@@ -236,10 +246,10 @@ class Statistics:
             total += self._gain * len(self._unfinished)
         # Walk down from the top until more weight has been passed than may lie above the quantile. The 1e-9 absorbs
         # rounding errors.
-        above = total * (1.0 - share) * (1.0 + 1e-9)
+        allowed_above = total * (1.0 - share) * (1.0 + 1e-9)
         for number in range(BUCKETS - 1, -1, -1):
-            above -= histogram[number]
-            if above < 0.0:
+            allowed_above -= histogram[number]
+            if allowed_above < 0.0:
                 return EDGES_S[number]
         return 0.0
 

@@ -69,7 +69,11 @@ class FairHeap:
         return None
 
     def remove(self, queue: HandlerQueue) -> None:
-        """Remove all keys of a queue. Another `LaneQueue` could give it an old stamp, and make a key valid again."""
+        """Remove all keys of a queue immediately, rather than lazily.
+
+        Each `LaneQueue` numbers its stamps separately. If the queue moves to another one, its new stamp could equal
+        that of a key left behind here, which would make that key valid again.
+        """
         handler_heap = [key for key in self._by_handler.get(queue.handler, ()) if key[_HANDLER_QUEUE] is not queue]
         heapify(handler_heap)
         self._by_handler[queue.handler] = handler_heap

@@ -1,8 +1,15 @@
 """The queued tasks of one handler and kind: a FIFO for each of the four priority levels, with aging.
 
 A *kind* is a named subset of a handler's tasks. Level 0 is the highest priority, and *aging* moves a task up one level
-for every `age_s` that it waits. Tasks leave in *batches*, which are sent to a *runner* (a worker process) together. A
-*batch handler* also runs each batch in a single call, and its tasks may wait (*gather*) until the batch is full.
+for every `age_s` that it waits. Tasks leave the queue in *batches*. A batch is a list of tasks that is sent to a
+*runner* (a worker process) in one message.
+
+An ordinary handler is still called once per task. A *batch handler* instead receives the whole batch in a single call.
+Its queue may therefore hold tasks back until there are enough to fill a batch, which is called *gathering*.
+
+An attempt is *lost* if it ended without an outcome for that particular task, for example because the process crashed or
+the call of a batch handler failed as a whole. Such a task may be the cause, so it can be *isolated*: put in a separate
+queue, marked `alone`, where it affects fewer other tasks.
 
 Tasks are stored in chunks that arrived together, so taking a batch is a slice and has no cost per task. Only the heads
 of the four levels are compared, because each level has its oldest task in front.
@@ -42,21 +49,23 @@ class HandlerQueue:
     """The queue of one handler and kind. Its `LaneQueue` maintains `stamp` and the flags.
 
     Attributes:
-        alone: Each task needs a process to itself, regardless of the handler's usual form. For a batch handler, the
-            tasks were in a batch that failed, and run in smaller ones.
+        alone: This queue holds isolated tasks. Those of an ordinary handler each get a process to themselves. Those of
+            a batch handler run in smaller batches.
         form: The type of runner that takes the tasks.
         lane: The class of its tasks: short or long, and CPU-bound or I/O-bound.
         is_unknown: Too few runs have been measured to rule out that the tasks are long.
         is_blocked: The handler is paused or at a limit, so the queue is skipped.
         queued: Number of tasks in all levels.
         stamp: Version of its current entry in the heap that orders the lane's queues, or 0 if it has none.
-        running: Number of its tasks in I/O processes, threads and event loops.
+        running: Number of its tasks that have been sent to runners and have not ended. Tasks in `Form.PROCESS` runners
+            are not counted.
         limit: The adaptive concurrency limit for `running`.
         batches: Number of its batches in runners of any form.
         used_s: When it was last used. A queue that stays empty and unused is removed.
         batching: The size and wait time of a batch handler's calls, or `None` for other handlers.
         is_gathering: Its tasks are waiting for their batch to fill. `gather` updates this flag.
-        has_waited: Tasks that had waited for their batch were given back, so the next batch does not wait.
+        has_waited: The next batch starts without gathering. `Backlog.trim` sets this when it removes surplus tasks from
+            the queue, so that the wait does not start over.
     """
 
     handler: str
@@ -110,7 +119,10 @@ class HandlerQueue:
 
     @property
     def stored_s(self) -> float:
-        """The earliest time at which the first task of any level was stored, or 0 if it is unknown."""
+        """The earliest `Task.stored_s` among the first tasks of the levels, or 0 if it is unknown.
+
+        That is when a task was first stored, outside the executor. `queued_s` is when it entered this queue.
+        """
         heads = (chunks[0].tasks[chunks[0].next_index].stored_s for chunks in self.levels if chunks)
         return min(filter(None, heads), default=0.0)
 
@@ -146,9 +158,10 @@ class HandlerQueue:
         return batch, queued_s
 
     def _take_call(self, batching: Batch, level: int) -> list[Task]:
-        """Take the oldest tasks of a level, and fill the batch from the other levels."""
+        """Take the tasks for one call of a batch handler: first from `level`, and then from the other levels."""
         first = self.levels[level][0]
-        # A task from a failed batch is retried in a smaller one, so the first task determines the size.
+        # `size_after` is the largest batch that a task may join, which shrinks with its lost attempts. Start with the
+        # size that the first task allows.
         size = size_after(batching, lost_attempts(first.tasks[first.next_index]))
         tasks: list[Task] = []
         for chunks in (self.levels[level], *self.levels):
@@ -209,7 +222,7 @@ class HandlerQueue:
 
 
 def lost_attempts(task: Task) -> int:
-    """Return the number of earlier attempts that ended without an outcome of their own."""
+    """Return the number of the task's earlier attempts that were lost, as opposed to reporting a failure."""
     # `answered` is the number of earlier attempts that reported a failure.
     return task.attempt - 1 - task.answered
 

@@ -7,9 +7,9 @@ run one task at a time, or many in threads or in an event loop. Each slot of a r
 The pool keeps long tasks from delaying short ones. Tasks wait in separate *lanes*, one for each combination of short or
 long and CPU-bound or I/O-bound, and the slots are divided as follows:
 
-- `slots` is the base number. Long tasks may not use `reserve` of them.
-- `spares` are extra slots, added when short tasks turn out to be long and so occupy the reserve. Their number is
-  derived from the running tasks, so it falls as long tasks end.
+- `slots` is the base number. Of these, `reserve` slots are kept for short tasks.
+- `spares` are extra slots. A task that started in the reserve may turn out to be long. The pool then gets one spare
+  slot in its place, so that short tasks still have a full reserve. The spares disappear as long tasks end.
 - `lent` slots belong to tasks that are waiting for other tasks, and may be used in the meantime.
 
 A task is *unknown* if its handler has not been measured yet. It may be long, so only a few such tasks, called *probes*,
@@ -32,7 +32,7 @@ from quorate.executor.lanes.lane_queue import LaneQueue
 from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.task import Form, Lane
 
-SPARES_MIN = 4  # lowest cap on spare slots, even on a small machine, because they are mostly idle
+SPARES_MIN = 4  # a pool may have one spare slot per core, or this many if that is more, because spares are mostly idle
 LENT_MAX = 64  # each lent slot can cost a process
 SLOTS_PER_PROBE = 10  # at most one slot in ten is used to probe unknown handlers in the reserve
 MEMORY_SHARE_TO_GROW = 0.6  # above this fraction of the memory limit, no I/O processes are added
@@ -56,12 +56,14 @@ class Pool:
     """A pool of runners. `busy`, `running_long` and `running_unknown` count occupied slots, not tasks.
 
     Attributes:
-        is_wanted: The pool should have at least one runner.
-        is_used: The pool has or recently had tasks. Otherwise one runner is enough.
-        is_warm: All runners are started before any task arrives.
+        is_wanted: The pool is needed, so it keeps at least one runner. Otherwise it starts none.
+        is_used: The pool runs at its full size rather than with one runner, because it has had tasks recently or is
+            kept warm.
+        is_warm: Once it is wanted, the pool stays at its full size even without tasks.
         is_leaving: The pool is only finishing its current tasks.
         long_limit_pools: The pools that share the limit on long tasks, including this one.
-        processes: The number of runners that an I/O pool should have.
+        processes: The base number of runners. A `Form.PROCESS` pool is sized by `slots` instead.
+        outside: By lane, the tasks that are waiting for this pool but have not been passed to the executor yet.
         arrivals: The rates at which short and long work arrives, from which the reserve is computed.
         failed_starts: Number of runners that exited early since one last became ready. It determines the backoff.
         start_at_s: The time before which no runner is started, because of that backoff.
@@ -138,11 +140,15 @@ class Pool:
     @property
     def long_slots(self) -> int:
         """The maximum number of long tasks that may run concurrently."""
+        # While the machine is short of CPU, `Pressure` closes some slots to long tasks.
         closed_long_slots = self._pressure.closed_long_slots if self.form is Form.PROCESS else 0
         return max(1, self.slots - self.reserve - closed_long_slots)
 
     def may_start_long(self) -> bool:
-        """Return whether the limit on long tasks allows another. A pool that runs none ignores the other pools."""
+        """Return whether the limit on long tasks allows another.
+
+        The limit is shared by `long_limit_pools`, but a pool that has no long task running may always start one.
+        """
         if self.running_long == 0 or len(self.long_limit_pools) == 1:
             return self.running_long < self.long_slots
         return sum(pool.running_long for pool in self.long_limit_pools) < self.long_slots
@@ -152,7 +158,8 @@ class Pool:
         return self.running_long + self.running_unknown < self.long_slots
 
     def may_probe(self) -> bool:
-        """Return whether an unknown task may start in the reserve. A few may, so as not to wait for long tasks."""
+        """Return whether an unknown task may start in the reserve, instead of waiting for a long task to end."""
+        # Unknown tasks first fill the slots that long tasks have left free. The rest are in the reserve.
         probes = self.running_unknown - max(0, self.long_slots - self.running_long)
         return probes < max(1, self.slots // SLOTS_PER_PROBE)
 
@@ -173,7 +180,7 @@ class Pool:
             if runner.state is RunnerState.READY:
                 free = runner.slots - len(runner.batches)
                 if free > 0:
-                    key = (runner.is_long == is_long, free)
+                    key = (runner.is_long == is_long, free)  # `runner.is_long` means that it has been reniced
                     if best is None or key > best_key:
                         best, best_key = runner, key
         return best
@@ -182,7 +189,7 @@ class Pool:
         """Return the least loaded ready runner that has only brief batches and room to queue another."""
         best: RunnerLoad | None = None
         for runner in self.runners.values():
-            if runner.state is RunnerState.READY and runner.not_brief == 0:
+            if runner.state is RunnerState.READY and runner.not_brief == 0:  # all of its batches are brief
                 count = len(runner.batches)
                 # The last comparison is of batches per slot, cross-multiplied to avoid a division.
                 if 0 < count < BATCHES_PER_SLOT_MAX * runner.slots and (
@@ -242,7 +249,7 @@ class Pool:
 
     @property
     def has_queued(self) -> bool:
-        for queue in self.lanes.values():  # noqa: SIM110 faster than any(), and called in every turn
+        for queue in self.lanes.values():  # noqa: SIM110 faster than any(), and called in every scheduler iteration
             if queue.queued:
                 return True
         return False

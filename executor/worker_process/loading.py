@@ -48,9 +48,10 @@ def load(source: Source) -> Mapping[str, RegisteredHandler]:
 
 
 def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
-    """Import the modules and return their handlers. Only a source without modules may have no handlers.
+    """Import the modules and return their handlers.
 
-    Raises `HandlerLoadError` if a module, hook or check cannot be loaded, even if it raises `SystemExit`.
+    Raises `HandlerLoadError` if a module, hook or check cannot be loaded, even if it raises `SystemExit`. It is also an
+    error if the source lists modules and none of them declares a handler.
     """
     sys.path[:0] = [value for option, value in source.options if option == PATH]
     discard_stale_bytecode()
@@ -59,7 +60,7 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
             importlib.import_module(module)
         except BaseException as error:
             raise HandlerLoadError(f"handler module {module!r} cannot be loaded: {reason(error)}") from error
-    for hook in load_hooks():  # callbacks that the imported modules registered, which may declare more handlers
+    for hook in load_hooks():  # the modules' `on_modules_loaded` callbacks, which may declare more handlers
         try:
             hook()
         except BaseException as error:

@@ -1,8 +1,8 @@
 """A TCP proxy that can cut, slow down and reset each link between real processes, in each direction.
 
-The proxy listens on a node's ID, which is the address that its peers dial, and forwards to the node's bind address. The
-first frame of a connection identifies the dialing node. After that, each direction follows the rule of its (sender,
-receiver) pair.
+A node's ID is the address that its peers dial. The proxy listens on that address, and forwards to the address that the
+node actually binds. The first frame of a connection identifies the dialing node. After that, each direction follows the
+rule of its (sender, receiver) pair.
 
 A cut is silent, like an unplugged cable: nothing is delivered and connections stay open. A bounded number of chunks is
 held, after which the sender's buffer fills. They are delivered after healing, as TCP retransmission would do, which
@@ -27,7 +27,7 @@ from quorate.consensus.transport.handshake import Hello, decode_handshake
 CHUNK_BYTES = 64 * 1024
 CHUNKS_HELD_MAX = 256  # per direction of a connection; beyond this, the sender's socket fills
 RETRANSMIT_S = 0.2  # Linux's minimum retransmission timeout
-FIRST_FRAME_S = 5.0
+FIRST_FRAME_S = 5.0  # timeout for the first frame, which identifies the sender
 CONTROL_TIMEOUT_S = 10.0  # timeout for calls into the event loop
 
 

@@ -1,12 +1,21 @@
 """The events and instructions of the fast path (`fast_path.py`).
 
-The *fast path* runs first attempts of at-least-once tasks without a claim. A *key* is a task's integer ID. The *ledger*
-is the state that Raft replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a
-key, and a *mark* records the key as *executed*: finished, with any outcome. A record is *completed* when its offset may
-be committed. A `RecordOrigin` is the queue and partition that records came from.
+The *fast path* runs the first attempt of an at-least-once task without first asking the other nodes for a *claim*, the
+exclusive right to run it. It is a state machine that performs no I/O. An `Event` tells it what has happened, and it
+returns each next step as an `Instruction` for the node to carry out. A task that succeeds goes through these steps:
 
-They carry batches as columns, so a task costs only a few dictionary operations. At 100,000 tasks per second, one object
-per task and step would exceed the whole time budget. Rare cases, such as failures and purges, are handled key by key.
+    event        instruction
+    Delivered -> Run             run the task that was read from Kafka
+    Done      -> StoreResults    write its result to Kafka; skipped if there is no result to store
+    Stored    -> Mark            record in the ledger that the task has finished
+    Marked    -> Complete        allow the offset of its Kafka record to be committed
+
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates, and a *mark* is its entry for a task
+that has finished, with any outcome. A node appears in the ledger as its *session*, a leased membership.
+
+Most events and instructions carry many tasks as parallel lists (*columns*), so a task costs only a few dictionary
+operations. At 100,000 tasks per second, one object per task and step would exceed the whole time budget. Rare cases,
+such as failures and purges, are handled key by key.
 """
 
 from __future__ import annotations
@@ -25,14 +34,18 @@ LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))  # the executor's level
 
 
 class Ending(enum.Enum):
-    """How a run ended without success. After FAILED, DIED or MISSING, the task leaves the fast path."""
+    """The ways in which a run can end other than by succeeding.
+
+    After FAILED or DIED, the task is claimed and `task_life.py` takes over. The same happens after MISSING if other
+    workers of this node have the handler. Otherwise MISSING is treated as RETURNED.
+    """
 
     FAILED = "failed"
     CANCELLED = "cancelled"
     DIED = "died"  # its worker died during the run; handled like FAILED
-    LOST = "lost"  # it may have run, but its outcome was lost; a rerun uses no attempt
-    RETURNED = "returned"  # never started: dispatched again without using an attempt
-    MISSING = "missing"  # never started: its handler is not on this node
+    LOST = "lost"  # it may have run, but its outcome was lost; running it again does not count as an attempt
+    RETURNED = "returned"  # never started: it is dispatched again, which does not count as an attempt
+    MISSING = "missing"  # never started: the worker does not have its handler
     EXPIRED = "expired"  # never started, and never will
 
 
@@ -55,10 +68,16 @@ Disposal = Drop | DeadLetter  # what to do with a record instead of running it
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delivered:
-    """Decoded records of one queue, as columns. None of their keys was executed.
+    """Decoded Kafka records of one queue are ready to run. The ledger has no mark for any of them.
 
-    `disposals` has those that are not to run, by key. `expires_ms`, `traces` and `metadata` are also by key, and have
-    only the tasks that set them. `stored_s` is when the first record was stored, on the monotonic clock.
+    Attributes:
+        origin: The queue and partition that the records came from.
+        keys: The key of each record. `offsets`, `values` and `columns` are in the same order.
+        values: The encoded tasks.
+        columns: The decoded fields of the tasks.
+        disposals: By key, what to do with each task that must not run.
+        expires_ms: By key, the expiry time of each task that has one. `traces` and `metadata` work the same way.
+        stored_s: When the first record was stored, on the monotonic clock.
     """
 
     origin: RecordOrigin
@@ -94,7 +113,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunAborted:
-    """One run ended without success or failure: CANCELLED, EXPIRED, LOST or RETURNED."""
+    """One run ended in a way that the fast path handles itself: CANCELLED, EXPIRED, LOST or RETURNED."""
 
     key: int
     ending: Ending
@@ -116,7 +135,10 @@ class Marked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Overtaken:
-    """The keys were not marked, because their session was closed and another session has since claimed them."""
+    """The ledger refused the marks: the session that sent them was closed, and another has since claimed the keys.
+
+    The fast path responds by marking the keys again, under the node's current session.
+    """
 
     keys: Sequence[int]
     outcome: str
@@ -142,10 +164,10 @@ class StoreResults:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreDead:
-    """Write a dead record, retrying until Kafka acknowledges it, and then report `Stored`.
+    """Write a record to the dead-letter topic, retrying until Kafka acknowledges it, and then report `Stored`.
 
-    If the record is not a task, `key` and `queue` are None. There is then nothing to mark, so carry out `complete`
-    instead.
+    For an `Undecodable` record, `key` and `queue` are None and there is nothing to mark. Once that record is written,
+    do not report `Stored`, but carry out the instruction in `complete`.
     """
 
     key: int | None
@@ -166,7 +188,11 @@ class Mark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Complete:
-    """Complete these offsets. This counts only within the period of ownership or the loan that `origin` names."""
+    """Allow these offsets to be committed.
+
+    `origin` identifies the partition assignment, or the loan of records from another node, under which they were
+    delivered. The instruction has no effect once that has ended.
+    """
 
     origin: RecordOrigin
     offsets: Sequence[int]

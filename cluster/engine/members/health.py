@@ -1,7 +1,7 @@
 """Summarizes the cluster's health from the reports of its nodes, for `quorate status`.
 
 The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, and no upgrade is
-stalled. Dead tasks and possible double effects are reported, but do not count against it.
+stalled. Dead-lettered tasks, and tasks that may have taken effect twice, are reported but do not count against it.
 
 A task is *in doubt* when an operator must decide whether it took effect. The *ledger* is the state that Raft
 replicates, and a node's `peer` is its Raft address.
@@ -15,7 +15,9 @@ from datetime import UTC, datetime
 
 from quorate.cluster.values.views import NodeView
 
-COUNTED = {  # counter -> message; every node counts for the whole cluster, so the highest value is used
+# The counters to report, each with the text that follows its value. Every node counts for the whole cluster, so the
+# highest value is used.
+COUNTED = {
     "in_doubt": "tasks are in doubt and need your decision: see `quorate doubt list`",
     "dead_open": "tasks are in the dead-letter queue: see `quorate dead list`",
     "missing_handler": "tasks are waiting for a handler that no node has: see `quorate handlers list`",

@@ -1,17 +1,24 @@
 """The replicated table of pending cancellations, and of the sessions that have acknowledged them.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome.
+The table is part of the *ledger*, the state that Raft replicates. The ledger knows a task by its *key*, an integer ID,
+and a node by its *session*, which is open while the node renews its lease. A key is *executed* once the ledger has
+recorded that its task finished, with any outcome.
 
-The first run of an at-least-once task starts without a claim, so a mark alone could report a running task as cancelled.
-A key therefore first becomes *unwanted*. A node that has applied this change starts no unwanted task, and withdraws or
-interrupts those in flight. It then acknowledges the change and reports which of the tasks had started. Once
-every open session has acknowledged, the key can safely be marked as cancelled (`engine/cancels/`).
+A node starts the first run of an at-least-once task without telling the ledger. If the ledger simply recorded a task as
+cancelled, the task might in fact be running. Cancellation therefore takes three steps:
 
-A key stays unwanted until it is executed, with any outcome, and all open sessions have acknowledged it. A node that
-reads its record drops the task. So an unfinished cancellation is not lost, and a lagging node learns of every key that
-it may have in flight.
+1. A command adds the keys to this table, which makes them *unwanted*. Each command that adds keys is a *change*, and
+   the changes are numbered consecutively.
+2. Each node that sees the change stops starting those tasks, and withdraws or interrupts any that are in flight. It
+   then *acknowledges* the change by its number, and reports which of the tasks had started.
+3. Once every open session has acknowledged the change, the keys can safely be recorded as cancelled
+   (`engine/cancels/`).
+
+A key is removed from the table only when both of these are true:
+
+- The key is executed. Until then, any node that reads the task from Kafka finds the key here and drops the task, so an
+  unfinished cancellation is not lost.
+- Every open session has acknowledged its change. That way, a lagging node still learns that it must stop the task.
 """
 
 from __future__ import annotations
@@ -33,7 +40,7 @@ STARTED_KEYS_MAX = 10_000  # only the newest started keys are remembered
 
 
 class CancelRequest(NamedTuple):
-    """A cancellation request: the number of its change, and whether a running task may be killed."""
+    """A cancellation request: the number of the change that added the key, and whether a running task may be killed."""
 
     number: int
     is_forced: bool
@@ -44,9 +51,9 @@ class CancelsState:
     """An immutable state of the table.
 
     Attributes:
-        number: The number of changes so far.
+        number: The number of the newest change, or 0 if there has been none.
         unwanted: The pending cancellations by key.
-        acknowledged: By open session, the newest change that it has acknowledged.
+        acknowledged: By open session, the number of the newest change that it has acknowledged.
         started: By key, the session in which the task had started when it was cancelled.
     """
 
@@ -72,10 +79,14 @@ class CancelsTable:
         self.on_change: Callable[[], None] = lambda: None
 
     def apply(self, command: list[Any], context: Context) -> Any:
-        """Return the number of the newest change. A session that has acknowledged it knows of these keys."""
+        """Apply a command that was built by `unwanted` or `acknowledge`, and return the number of the newest change.
+
+        After cancelling keys, the caller waits until the open sessions have acknowledged that number.
+        """
         match command:
             case [int(), "unwanted", list(keys), bool(is_forced)] if _are_keys(keys):
                 self.state = _with_unwanted(self.state, keys, is_forced, context)
+            # "looked" is the stored name of the `acknowledge` command.
             case [int(), "looked", int(session), int(number), list(started)] if _are_keys(started):
                 self.state = _with_acknowledgment(self.state, session, number, started, context)
             case _:
@@ -86,7 +97,8 @@ class CancelsTable:
     def freeze(self) -> Iterator[bytes]:
         state = self.state
         maps = (state.unwanted, state.acknowledged, state.started)
-        # A generator, so that the state is captured now but serialized only when the snapshot is written.
+        # Capture the state now, but serialize it only when the snapshot is written. A generator expression over a
+        # single item does that, whereas a generator function would also delay the capture.
         return (bytes(msgpack.packb([frozen.number, *map(dict, maps)])) for frozen in (state,))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
@@ -110,10 +122,12 @@ def acknowledge(session: int, number: int, started: Collection[int]) -> list[Any
 
 
 def _with_unwanted(state: CancelsState, keys: list[int], is_forced: bool, context: Context) -> CancelsState:
+    """Return the state with `keys` added as one new change. If none needs adding, the change number stays the same."""
     pending = _still_pending(state.unwanted, state.acknowledged, context)
     executed = context.executed.among(keys)
     request = CancelRequest(state.number + 1, is_forced)
-    # The keys that were issued, are unfinished, and are either not pending yet or are now forced.
+    # Add a key if it has been issued (keys are issued in order, up to `next_key`) and is not executed. A key that is
+    # already pending is added again only to make its cancellation forced.
     fresh = {
         key: request
         for key in keys
@@ -132,6 +146,7 @@ def _with_unwanted(state: CancelsState, keys: list[int], is_forced: bool, contex
 def _with_acknowledgment(
     state: CancelsState, session: int, number: int, started: list[int], context: Context
 ) -> CancelsState:
+    """Return the state after `session` has acknowledged the changes up to `number`. Closed sessions are dropped."""
     acknowledged = {other: up_to for other, up_to in state.acknowledged.items() if context.sessions.open(other)}
     if context.sessions.open(session):
         acknowledged[session] = max(number, acknowledged.get(session, 0))
@@ -152,8 +167,12 @@ def _still_pending(
     executed = context.executed.among(list(unwanted)) if unwanted else ()
     if not executed:
         return dict(unwanted)
-    up_to = min((acknowledged.get(other, 0) for other, session in context.sessions.items() if session.open), default=0)
-    return {key: request for key, request in unwanted.items() if key not in executed or request.number > up_to}
+    acknowledged_by_all = min(
+        (acknowledged.get(other, 0) for other, session in context.sessions.items() if session.open), default=0
+    )
+    return {
+        key: request for key, request in unwanted.items() if key not in executed or request.number > acknowledged_by_all
+    }
 
 
 def _are_keys(keys: list[Any]) -> bool:

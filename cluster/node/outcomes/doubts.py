@@ -1,14 +1,14 @@
 """Lists tasks that are in doubt, and records an operator's decision about them.
 
-A task is in doubt when its check cannot determine whether an attempt took effect. Only an operator ends that state:
-*executed* marks the task as done, and *retry* runs it again without a check. Meanwhile its record stays in the log and
-delays no other task.
+Before a node runs a task, it *claims* the task's *key* (integer ID) in the *ledger*, the state that Raft replicates.
+The claim belongs to the node's *session*, a membership that lasts while the node renews its lease.
 
-This module also lists possible double effects: runs that finished after another session had taken over their key.
+After a crash, a *check*, which is a user's function, looks for the effect of the interrupted attempt. If the check
+cannot tell, the task is *in doubt*. Its Kafka record is kept, and delays no other task. Only an operator ends that
+state, with one of two decisions: *executed* marks the task as done, and *retry* runs it again without a check.
 
-A *check* is a user's function that looks for a task's effect. A key is the integer that identifies a task. `KeyService`
-is this node's access to the ledger, the state that Raft replicates. A session is the period in which a node may hold
-claims, which are ledger entries that give it the right to run a task. An *envelope* is a task's decoded record.
+This module also lists *overtaken* runs: those that finished after another session had taken over their key. The task
+may then have taken effect twice, so the ledger calls such a run a possible *double effect*.
 """
 
 from __future__ import annotations
@@ -31,23 +31,37 @@ from quorate.consensus import Refused as RefusedByLedger
 _log = logging.getLogger(__name__)
 
 PAGE_DOUBTS_MAX = 1000
-BARRIER_S = 2.0
+BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up
 LOGGED_KEYS_MAX = 10
 DECISIONS = {"executed": Decision.EXECUTED, "retry": Decision.RETRY}
 
 
 class Doubts:
-    """The API calls for tasks in doubt. Thread-safe. `in_memory` returns the envelope of a task in flight here."""
+    """Implements the API calls for tasks in doubt. Thread-safe.
+
+    Args:
+        keys: This node's access to the ledger. In the methods, a parameter named `keys` is a list of task IDs instead.
+        stored: Searches Kafka for the record of a task.
+        in_memory: Returns the decoded record (`Envelope`) of a task that is in flight on this node, or None. It is
+            tried first, because it avoids the search.
+    """
 
     def __init__(self, keys: KeyService, stored: StoredTasks, in_memory: Callable[[int], Envelope | None]) -> None:
         self._keys, self._stored, self._in_memory = keys, stored, in_memory
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
         self._logged_in_doubt = 0  # the number in doubt at the last call of `watch`
-        self._logged_overtaken = 0
+        self._logged_overtaken = 0  # the number of overtaken runs at that call
 
     def page(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
-        """List the tasks in doubt with keys above `after`, and only those among `keys` if any are given."""
+        """Return one page of the tasks in doubt, in order of key.
+
+        Args:
+            keys: If not empty, list only these tasks.
+            after: The pagination cursor: list only keys above it.
+            with_tasks: Whether to add details from each task's record, such as its handler and arguments.
+            timeout_s: The time allowed for catching up with the ledger and finding the records.
+        """
         deadline = time.monotonic() + timeout_s
         self._await_ledger(min(BARRIER_S, timeout_s / 2))
         doubts = self._keys.in_doubt()
@@ -99,7 +113,7 @@ class Doubts:
         self._watch_overtaken()
 
     def overtaken(self, *, timeout_s: float) -> OvertakenPage:
-        """List the possible double effects, newest first."""
+        """List the overtaken runs, newest first."""
         self._await_ledger(min(BARRIER_S, timeout_s / 2))
         nodes = {session.number: session.node for session in self._keys.sessions()}
         views = [
@@ -119,7 +133,7 @@ class Doubts:
         return OvertakenPage(overtaken=tuple(views), total=self._keys.statistics().double_effect_count)
 
     def _watch_overtaken(self) -> None:
-        """Log the possible double effects that were recorded since the last call."""
+        """Log the overtaken runs that were recorded since the last call."""
         count = self._keys.statistics().double_effect_count
         if count > self._logged_overtaken:
             new_count = count - self._logged_overtaken
@@ -174,8 +188,9 @@ class Doubts:
         return views
 
     def _with_tasks(self, views: list[DoubtView], within_s: float) -> list[DoubtView]:
-        """Add what each task's record says. A task whose record is not found in time is left as it is."""
+        """Add the details from each task's record. A view whose record is not found in time is returned unchanged."""
         envelopes = {view.key: self._in_memory(view.key) for view in views}
+        # Each retry is a new record. `view.after`, the number of the failed attempt before it, selects the right one.
         if wanted := {view.key: view.after for view in views if envelopes[view.key] is None}:
             found, _ = self._stored.find(wanted, within_s)
             envelopes |= {key: task.envelope for key, task in found.items()}

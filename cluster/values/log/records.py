@@ -26,8 +26,8 @@ class Span(NamedTuple):
 class Source(enum.Enum):
     """Where a dispatched record came from, and so where it is completed or given back."""
 
-    INDEX = "index"  # a partition that this node owns
-    TIER = "tier"  # a partition of a topic for delayed tasks that this node owns; the task is due
+    INDEX = "index"  # this node's in-memory index of the unfinished tasks in the partitions that it owns
+    TIER = "tier"  # this node's partition of a tier, which is a topic for delayed tasks; the task is now due
     LOAN = "loan"  # another node's partition
 
 
@@ -57,7 +57,7 @@ class RawRecords(NamedTuple):
         keys: The Kafka keys.
         values: The encoded tasks.
         offsets: The offsets, ascending.
-        must_claim: Whether to claim the tasks even if their guarantee does not require it.
+        must_claim: Whether to claim the tasks even if their delivery guarantee does not require it.
         suspect_below: Records below this offset may have been running when a previous owner died. They are claimed.
         stored_s: When the first record was stored, on this machine's monotonic clock, or 0 if unknown.
     """
