@@ -35,7 +35,8 @@ from quorate.cluster.local.kafka_jars import BrokerError
 NODES = 3
 PER_S = 200  # for both guarantees together
 THREADS = 16
-WARM_UP_S = 6.0  # skips the first tasks of each partition, which are claimed under any guarantee
+# The first tasks of each partition are claimed under any guarantee, so a warm-up keeps them out of the measurement.
+WARM_UP_S = 6.0
 WARM_UP_PER_S = 1_000
 START_HANDLERS = {"at_least_once": "start_repeatable", "exactly_once": "start_once"}
 
@@ -90,7 +91,10 @@ def measure_starts(plan: Plan, kafka: str, directory: Path, values: Values) -> N
 
 
 def submit_alternately(client: Client, stem: Path, per_s: float, seconds: float) -> dict[str, list[float]]:
-    """Submit with both guarantees alternately, and return each one's sorted waits from submit call to start."""
+    """Submit with both guarantees alternately, and return each one's sorted waits from submit call to start.
+
+    The tasks record their waits in one file per guarantee, whose path starts with `stem`.
+    """
     files = {name: stem.with_name(f"{stem.name}-{name}") for name in START_HANDLERS}
     alternation = itertools.cycle(START_HANDLERS.items())
 

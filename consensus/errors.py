@@ -27,8 +27,8 @@ class Refused(ConsensusError, errors.Refused):
 class InvalidArgument(Refused, TypeError, ValueError):
     """An argument of a `KeyService` call has the wrong type or is out of range. Correct the call.
 
-    It is raised before anything is sent, directly by the `_future` methods too. It is also a `TypeError` and a
-    `ValueError`.
+    It is raised before anything is sent. Methods whose names end in `_future` raise it directly instead of through the
+    future. It is also a `TypeError` and a `ValueError`.
     """
 
 

@@ -9,8 +9,13 @@ Any thread may read while the Raft thread applies entries. Each read consists of
 the GIL, and the ledger never mutates a value that it has returned. Separate reads may see different states. A read
 after `KeyService.barrier` sees everything that was committed before that call.
 
-A *binding* ties an idempotency key, called a *unique value*, to a task's key. A *total* is a cluster-wide limit of
-which each session holds a share. A *double effect* is a task that may have run twice.
+The ledger also stores:
+
+- *Bindings*, each of which ties an idempotency key, called a *unique value*, to a task's key.
+- The *share* that each session holds of a *total*, a cluster-wide limit.
+- Possible *double effects*, which are tasks that may have run twice.
+
+The one method that does not read is `broadcast_status`, the counterpart of `peer_status`.
 """
 
 from __future__ import annotations
@@ -28,7 +33,7 @@ from quorate.consensus.ledger.shares import Share
 from quorate.consensus.replica.raft_thread import RaftThread
 from quorate.consensus.views import LedgerStatistics, PeerConnection, SessionView
 
-STATUS_BYTES_MAX = 512 << 10  # half of a frame
+STATUS_BYTES_MAX = 512 << 10  # half of the largest message between nodes
 
 
 class KeyReads:

@@ -75,7 +75,10 @@ class OwnerCommands:
         self._take_back(seqs, Status.RETURNED, kill_after_s)
 
     def _take_back(self, seqs: Collection[int], unstarted_status: Status, kill_after_s: float | None) -> bool:
-        """End tasks that have not started with the status `unstarted_status`, and interrupt those that are running."""
+        """End tasks that have not started with the status `unstarted_status`, and interrupt those that are running.
+
+        Unless `kill_after_s` is `None`, a runner is killed if one of the tasks still runs after that many seconds.
+        """
         queued, sent = self._outcomes.take_back(seqs, unstarted_status, time.monotonic(), kill_after_s)
         numbers_by_runner: dict[int, list[int]] = {}
         for runner_number, number in sent:
@@ -139,8 +142,8 @@ class OwnerCommands:
 
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
         """Report whether an unfinished task is queued or running."""
-        use = self._scheduler.backlog.usage_by_handler.get(handler)
-        running, limit = (0, UNLIMITED) if use is None else (use.running, use.limit)
+        usage = self._scheduler.backlog.usage_by_handler.get(handler)
+        running, limit = (0, UNLIMITED) if usage is None else (usage.running, usage.limit)
         lane = self._scheduler.labels.lane(handler, kind)
         place = TaskPlace(handler_running=running, handler_max=0 if limit == UNLIMITED else limit, lane=lane)
         for runner_number, task_number in self._scheduler.find({seq}):

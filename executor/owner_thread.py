@@ -2,13 +2,18 @@
 
 The loop passes events to the scheduler and carries out its instructions on the runners (the worker processes).
 
-Each turn reads messages from runners, accepts tasks and commands, runs timers, carries out instructions and reports
-outcomes. The thread blocks only in the selector and, at shutdown, while killed runners exit. A runner that sends an
-invalid message is killed. An internal error is logged and stops the executor, and every task still gets an outcome.
+A *turn* is one iteration of the loop. It reads messages from runners, accepts tasks and commands, carries out
+instructions and reports outcomes. Periodic work is done in a *tick*, which is part of a turn only when it is due. Other
+threads pass in tasks and commands through the *intake*, a thread-safe queue.
 
-Other threads pass in tasks and commands through the *intake*, a thread-safe inbox. A *source* is the handler code that
-a runner loads, such as a set of modules or a jar. A *draining* runner finishes its tasks and then exits. A task that
-ends as RETURNED never started, so the caller may run it elsewhere.
+The thread blocks only in the selector and, at shutdown, while killed runners exit. A runner that sends an invalid
+message is killed. An internal error is logged and stops the executor, and every task still gets an outcome.
+
+A *source* is the handler code that a runner loads, such as a set of modules or a jar. A *draining* runner finishes its
+tasks, runs the user's *stop hooks* and exits. A task that ends as RETURNED never started, so the caller may run it
+elsewhere.
+
+`runner.number` is a runner's ID. Any other `number` identifies a task while it is in a runner.
 """
 
 from __future__ import annotations
@@ -46,12 +51,14 @@ from quorate.executor.task import Limits, LogForm, Status, Task
 
 log = logging.getLogger(__name__)
 
-TICK_S = 0.05
-IDLE_TICK_S = 0.5
-ENDING_TICK_S = 0.01  # while a runner is exiting
+TICK_S = 0.05  # the interval between ticks
+IDLE_TICK_S = 0.5  # the interval while no task is queued or running
+ENDING_TICK_S = 0.01  # the longest sleep while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use and CPU pressure
 DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
-HOOKS_S = 2.0  # extra time for stop hooks when the executor stops, or after the last task of a long drain
+# The time that stop hooks get after the shutdown grace period. A draining runner also gets this long after its last
+# task, even if `DRAIN_S` has passed.
+HOOKS_S = 2.0
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
 
 
@@ -84,7 +91,7 @@ class OwnerThread:
         self.on_tick: Callable[[float], None] | None = None
         self._intake, self._callbacks = intake, callbacks
         self._table = HandlerTable(handlers)
-        declarations = self._table.callable
+        declarations = self._table.callable  # a live mapping of everything that runners can call, by name
         self.labels = Labels(declarations)
         self.scheduler = Scheduler(
             self.labels,
@@ -106,7 +113,7 @@ class OwnerThread:
         self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor, self._table.handlers)
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
         self._reporter = Reporter(self.scheduler, self._outcomes, self.dispatch, intake, callbacks)
-        self._inbox: deque[Item] = deque()  # items still to be handled in this turn
+        self._taken_items: deque[Item] = deque()  # taken from the intake, and still to be handled in this turn
         self._next_tick_s = 0.0
         self._next_gauges_s = 0.0
         self._gauges = Gauges()
@@ -141,12 +148,12 @@ class OwnerThread:
             for runner in supervisor.gone(now):
                 self._dispatch_all(now)
                 self._handle_exit(runner, now)
-        self._inbox.extend(self._intake.take())
-        while self._inbox:
-            self._accept(self._inbox.popleft(), now)
+        self._taken_items.extend(self._intake.take())
+        while self._taken_items:
+            self._accept(self._taken_items.popleft(), now)
         if now >= self._next_tick_s:
             self._tick(now)
-        if supervisor.received:  # from remote workers, whose messages come in through the inbox
+        if supervisor.received:  # from remote workers, whose messages come in through the intake
             self._dispatch_all(now)
         # Let the sources and the scheduler react to these events, and send the result to the runners.
         self.sources.turn(now)
@@ -154,14 +161,18 @@ class OwnerThread:
         for instruction in self.scheduler.instructions(now):
             self._carry_out(instruction, now)
         supervisor.write()
-        if self._outcomes.deaths:
+        if self._outcomes.deaths:  # tasks whose process died; another worker runs their `@on_failure` hooks
             forward_deaths(self._outcomes.deaths, supervisor.runners.values())
         while self.versions.errors:
             log.error(self.versions.errors.pop(0))
         self._reporter.report()
 
     def _wait_s(self) -> float:
-        """Return how long to sleep: until the next tick, the start of a partly filled batch or a rate limit's token."""
+        """Return how long the loop may sleep.
+
+        It must wake for the next tick, when a partly filled batch has waited long enough for more tasks, and when a
+        rate limit allows another task.
+        """
         wait_s = min(self._next_tick_s, self.scheduler.backlog.gathers_until_s) - time.monotonic()
         if self.supervisor.has_ending:
             wait_s = min(wait_s, ENDING_TICK_S)
@@ -171,13 +182,13 @@ class OwnerThread:
 
     def _is_over(self) -> bool:
         """Return whether a shutdown was requested, and all runners have exited or its grace period has ended."""
-        stop_s = self.commands.stop_s
-        if stop_s is None:
+        grace_ends_at = self.commands.stop_s
+        if grace_ends_at is None:
             return False
         if not self.supervisor.is_any_alive:
             return True
         # When all tasks have ended, only stop hooks may still run.
-        return time.monotonic() >= stop_s + (HOOKS_S if self.scheduler.is_idle else 0.0)
+        return time.monotonic() >= grace_ends_at + (HOOKS_S if self.scheduler.is_idle else 0.0)
 
     def _accept(self, item: Item, now: float) -> None:
         """Handle one item from the intake: a command, a request for checks, or tasks to run."""
@@ -202,14 +213,15 @@ class OwnerThread:
         runnable, refused = self._table.split_runnable(tasks, handlers)
         for task, status, text in refused:
             self._outcomes.end(task, status, text)
-        if self.commands.stop_s is not None:
+        if self.commands.stop_s is not None:  # the executor is shutting down
             for task in runnable:
                 self._outcomes.end(task, Status.RETURNED)
             return
         try:
             self.scheduler.offer(runnable, now)
         except Exception:
-            self._outcomes.displaced(runnable)  # so that the shutdown that follows still gives them an outcome
+            # These tasks may not have reached the queue. Remember them, so that the shutdown gives them an outcome.
+            self._outcomes.displaced(runnable)
             raise
 
     def _tick(self, now: float) -> None:
@@ -224,12 +236,14 @@ class OwnerThread:
                 scheduler.inspect_running(runner.number, runner.running(), now)
             if runner.draining_s is None:
                 continue
-            if scheduler.numbers(runner.number):
+            # `draining_s` is the time at which the drain started, and `busy_s` the last time that the runner had tasks.
+            unfinished_tasks = scheduler.numbers(runner.number)
+            if unfinished_tasks:
                 runner.busy_s = now
             elif now > max(runner.draining_s + DRAIN_S, runner.busy_s + HOOKS_S):  # its stop hooks hang
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
-        # A caller with this callback keeps the backlog itself, so return the tasks that cannot start soon.
+        # A caller that asks for capacity reports keeps the backlog itself, so return the tasks that cannot start soon.
         if self._callbacks.capacity is not None:
             for task in scheduler.view.take_surplus(now, self._table.checks):
                 self._outcomes.end(task, Status.RETURNED)
@@ -298,9 +312,10 @@ class OwnerThread:
         name, how = runner.name, runner.how_it_ended
         self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)
         any_started = any(status is not Status.RETURNED for _, status in statuses)
-        # An early exit delays the next start. It is one before the runner was ready, or an unrequested one before it
-        # started any of the tasks that it held.
-        is_early = not runner.is_ready or bool(numbers and not any_started and runner.draining_s is None)
+        # The scheduler backs off before it replaces a runner that exited early. An exit is early if the runner never
+        # became ready, or if it was not draining and had tasks, but started none of them.
+        died_before_tasks = bool(numbers) and not any_started and runner.draining_s is None
+        is_early = not runner.is_ready or died_before_tasks
         why = runner.refusal or f"{name} ended ({how})"  # `refusal` is the error that the runner itself reported
         runner.close()
         self.scheduler.gone(runner.number, now, early=is_early, why=why)
@@ -334,9 +349,9 @@ class OwnerThread:
         now = time.monotonic()
         for runner in tuple(self.supervisor.runners.values()):
             _run_logged(partial(self._handle_exit, runner, now))
-        self._inbox.extend(self._intake.close())
-        while self._inbox:
-            _run_logged(partial(self._accept, self._inbox.popleft(), now))
+        self._taken_items.extend(self._intake.close())
+        while self._taken_items:
+            _run_logged(partial(self._accept, self._taken_items.popleft(), now))
         self._reporter.report(is_last=True)
         if self._intake.held:
             log.error("%d tasks were left without an outcome", self._intake.held)

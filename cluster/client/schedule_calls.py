@@ -1,8 +1,10 @@
 """The schedule calls of a client, `client.schedules`, and their asyncio version.
 
-A schedule creates one task at each of its fire times. The *conversation* describes each request as a generator of
-steps, and the client's `run` function executes them. For the asyncio client `run` is a coroutine function, so the
-shared private methods return either a value or an awaitable.
+A schedule creates one task at each of its fire times.
+
+Both versions share their request logic. `OperatorConversation` describes each request as a generator of steps, and a
+function that the client passes in, stored as `_run`, executes the steps. For the asyncio client that is a coroutine
+function, so the shared private methods return either a value or an awaitable.
 """
 
 from __future__ import annotations

@@ -121,7 +121,7 @@ class _Cursors:
                 cursor.execute(statement, values)
             else:
                 cursor.executemany(statement, values)
-            return [_plain(row) for row in cursor.fetchall()] if cursor.description else []
+            return [_as_tuple(row) for row in cursor.fetchall()] if cursor.description else []
         finally:
             cursor.close()
 
@@ -134,7 +134,7 @@ class _DbApi(_Cursors):
         self.is_sqlite = is_sqlite(connection)
 
     def execute(self, statement: str, values: Values | Sequence[Values]) -> list[tuple[Any, ...]]:
-        return self._execute(statement if self.is_sqlite else _percent(statement), values)
+        return self._execute(statement if self.is_sqlite else _to_pyformat(statement), values)
 
     def is_in_transaction(self) -> bool:
         return not commits_itself(self._connection)
@@ -148,7 +148,7 @@ class _Django(_Cursors):
         self.is_sqlite = connection.vendor == "sqlite"
 
     def execute(self, statement: str, values: Values | Sequence[Values]) -> list[tuple[Any, ...]]:
-        return self._execute(_percent(statement), values)
+        return self._execute(_to_pyformat(statement), values)
 
     def is_in_transaction(self) -> bool:
         return bool(self._connection.in_atomic_block or not self._connection.get_autocommit())
@@ -203,11 +203,11 @@ def _only_bind(session: Any) -> Any:
     return engines.pop()
 
 
-def _percent(statement: str) -> str:
+def _to_pyformat(statement: str) -> str:
     """Convert `:name` placeholders to `%(name)s`."""
     return _PLACEHOLDER.sub(r"%(\1)s", statement)
 
 
-def _plain(row: Any) -> tuple[Any, ...]:
+def _as_tuple(row: Any) -> tuple[Any, ...]:
     """Return a row as a tuple, even if the connection is configured to return mappings."""
     return tuple(row.values()) if isinstance(row, Mapping) else tuple(row)

@@ -69,7 +69,8 @@ class ClaimState(enum.IntEnum):
     """The state of the latest claim on a key.
 
     Attributes:
-        HELD: A session holds the claim. If the session is closed, another node can take it over.
+        HELD: A session holds the claim. If the session is closed, another node can take it over, and gets the answer
+            `ClaimKind.RECOVER` instead of `ClaimKind.HELD`.
         ENDED: The attempt failed, and the retry has not been claimed yet.
         RELEASED: The claim was given up without a run, or an operator decided to retry.
         IN_DOUBT: It is unknown whether the effect happened. An operator must resolve the key.

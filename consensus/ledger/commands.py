@@ -32,7 +32,7 @@ from quorate.errors import Refused
 VERSION = 2
 ENTRY_BYTES_MAX = 60_000  # below pysyncobj's batch size of 64 KiB, above which it would split an entry
 ATTEMPT_MAX = (1 << 31) - 1  # attempts are packed in 32 bits
-FIRST_FOREIGN_OPCODE = 64  # lower opcodes belong to this package, and the rest to custom tables
+FIRST_FOREIGN_OPCODE = 64  # lower opcodes are built in; the rest are for tables that other packages add to the ledger
 
 
 Pairs = tuple[list[int], list[int]]  # the keys, and the number that goes with each key
@@ -46,7 +46,9 @@ class Opcode(enum.IntEnum):
     RENEW = 2  # [session] -> number of renewals so far
     CLOSE_SESSION = 3  # [session] -> None; [session, expected renewals] -> whether this command closed it
     RESERVE = 4  # [session, count] -> first key
-    EXECUTE = 5  # [session, outcome, runs] -> [late runs, already runs, overtaken runs]; all other keys are new
+    # EXECUTE answers with three lists of keys, each encoded as runs: those reported after their session had closed,
+    # those that were already executed, and those that have been claimed again since. See marks.py.
+    EXECUTE = 5  # [session, outcome, runs] -> [late, already executed, overtaken]
     EXECUTE_CLAIMED = 6  # [session, outcome, (key, attempt) pairs] -> as for EXECUTE
     CLAIM = 7  # [session, (key, after) pairs] -> [kind, attempt, session] for each key, flat
     RELEASE = 8  # [session, (key, attempt) pairs] -> for each key, 1 if this session held the claim, else 0
@@ -61,7 +63,8 @@ class Opcode(enum.IntEnum):
     SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> the amount that the session holds of each total
 
 
-KNOWN_TO_ALL = Opcode.GROUP  # the highest opcode of version 0.1, which does not report the opcodes that it supports
+# Every version supports the opcodes up to this one. Version 0.1 has no others, and does not report which ones it has.
+KNOWN_TO_ALL = Opcode.GROUP
 
 
 class Entry(NamedTuple):

@@ -73,7 +73,7 @@ def check_append(
     Entries that are committed here are assumed to equal the leader's (I3).
     """
     first, last = first_index(log), last_index(log)
-    matched = prev_index + len(entries)
+    last_sent_index = prev_index + len(entries)
     if prev_index > last:
         return Mismatch(next_index=last + 1)
     if prev_index >= first and term_at(log, prev_index) != prev_term:
@@ -96,7 +96,7 @@ def check_append(
     cut_from = new_entries[0][1] if new_entries and new_entries[0][1] <= last else None
     if cut_from is not None and cut_from <= commit_index:
         return Divergence(reason=f"the leader would cut entry {cut_from}, which is committed here")
-    known_index = max(matched, commit_index)  # the log is known to equal the leader's up to here
+    known_index = max(last_sent_index, commit_index)  # the log is known to equal the leader's up to here
     return Accept(
         cut_from=cut_from,
         entries=new_entries,

@@ -1,12 +1,14 @@
 """Queues proposed commands, which a leader appends and any other node forwards to the leader.
 
 Queued proposals are appended and sent together, because sending ten entries wakes a follower about as often as sending
-one. Every node proposes *marks*, which record that its tasks were executed. Marks are not urgent, unlike the *claims*
-for which a task waits before it starts. Marks therefore wait briefly while earlier entries are uncommitted.
+one. To make these batches larger, the leader holds the queue back for up to `BATCH_WAIT_S` while earlier entries are
+uncommitted. It does so only if no queued proposal is *urgent*. For example, a request to run a task is urgent, because
+the task cannot start until it is committed. A record that a task has finished is not.
 
 A membership change is appended only if `membership.py` allows it. Otherwise it is dropped, and its proposer repeats it.
 Nothing is appended during a leadership transfer, because the successor's log would then be too short to win.
 
+`Library` wraps pysyncobj, the Raft library, which tracks this node's role, term and commit index.
 IDs such as E8 refer to docs/develop/consensus.md.
 """
 
@@ -24,12 +26,12 @@ from quorate.consensus.raft.replication import Replication
 
 LOG = logging.getLogger("quorate.consensus")
 PROPOSALS_BYTES_MAX = 64 << 20  # for all proposers together; further proposals are dropped and must be repeated (E8)
-BATCH_WAIT_S = 0.005  # the longest wait for earlier entries to commit, since a follower may be down
+BATCH_WAIT_S = 0.005  # the longest wait for earlier entries to commit, which can be slow if a follower is down
 HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this leader resumes appending
 
 
 class Proposals:
-    """One node's queue of proposals. Each Raft tick calls `take`."""
+    """One node's queue of proposals. Each Raft tick calls `take`, which empties the queue once it is due."""
 
     def __init__(
         self,
@@ -46,7 +48,7 @@ class Proposals:
         self._waiting: deque[tuple[bytes, int | None]] = deque()  # command, and its proposer's applied index
         self._waiting_bytes = 0
         self._hand_over_ends_at = self._appended_at = float("-inf")
-        self._may_wait = True  # whether none of the queued proposals is urgent
+        self._has_urgent = False  # whether any queued proposal is urgent
 
     def add(self, command: bytes, applied: int | None = None) -> None:
         """Queue a command. It is dropped if the queue is full or there is no leader, so the proposer must repeat it.
@@ -56,7 +58,7 @@ class Proposals:
         if self._waiting_bytes + len(command) <= PROPOSALS_BYTES_MAX:
             self._waiting.append((command, applied))
             self._waiting_bytes += len(command)
-            self._may_wait = self._may_wait and not is_urgent(command)
+            self._has_urgent = self._has_urgent or is_urgent(command)
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -65,11 +67,11 @@ class Proposals:
         return bool(self._waiting) and self.wait_s() == 0
 
     def wait_s(self) -> float:
-        """Return the seconds until the queued proposals may be taken."""
+        """Return the seconds until the queue is due. Only a leader waits, for a leadership transfer or to batch."""
         if not (self._waiting and self._library.is_leader()):
             return 0.0
         until = self._hand_over_ends_at
-        if self._may_wait and self._library.commit_index < self._log.end().index:
+        if not self._has_urgent and self._library.commit_index < self._log.end().index:
             until = max(until, self._appended_at + BATCH_WAIT_S)
         return max(0.0, until - self._clock())
 
@@ -86,7 +88,7 @@ class Proposals:
         """Append and replicate all queued proposals, forward them to the leader, or drop them if there is no leader."""
         if not self.may_be_taken():
             return
-        commands, self._waiting, self._waiting_bytes, self._may_wait = self._waiting, deque(), 0, True
+        commands, self._waiting, self._waiting_bytes, self._has_urgent = self._waiting, deque(), 0, False
         if not self._library.is_leader():
             if (leader := self._library.leader()) is not None and self._log.disk_full is None:
                 for command, applied in commands:
@@ -102,31 +104,31 @@ class Proposals:
             elif not self._may_change(change, applied):
                 continue
             self._log.add((command, self._log.end().index + 1, self._library.term))
-            if change is not None:
+            if change is not None:  # in Raft, a new membership applies as soon as it is in the log
                 self._peers.regroup(self._log.groups.current)
         self._library.replicate()
 
     def _may_change(self, change: membership.GroupChange, applied: int | None) -> bool:
-        """Return whether to append a membership change now.
+        """Return whether to append a membership change now, and otherwise work toward allowing it.
 
-        If not, prepare for its repeat: dial a node that is to be added, or transfer leadership if this node is to be
-        removed. A *learner* is a connected node that receives the log but is not a member.
+        The proposer will repeat a change that is dropped. So that it can succeed then, this method connects to a node
+        that is to be added, or starts a leadership transfer if this node is to be removed.
         """
-        learners = self._library.learners()
-        is_known = self._machine.knows(change.proposer, change.seq)
+        learners = self._library.learners()  # connected nodes that receive the log but are not members
+        is_already_applied = self._machine.knows(change.proposer, change.seq)
         why = membership.refusal(
             change,
             group=self._library.members,
             change_in_log=self._log.groups.changed_at > self._library.last_applied,
             own_term_applied=self._library.has_applied_own_term(),
-            known=is_known,
+            known=is_already_applied,
             proposer_lags=applied is not None and applied < self._log.groups.changed_at,
             leader=self._name,
             missing_entries={node.id: self._replication.missing_entries(node) for node in learners},
         )
         if why is not None:
             LOG.info("group_change_waits node=%s: %s", self._name, why)
-            if not is_known:
+            if not is_already_applied:
                 present = {*self._library.members, *(node.id for node in learners)}
                 self._peers.invite(sorted({*change.after} - present), self._clock())
             if self._name not in change.after and self._name in change.before:

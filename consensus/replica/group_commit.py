@@ -15,8 +15,9 @@ Every call ends exactly once, in one of three ways:
 - It is refused, because it was never proposed or the ledger rejected it.
 - Its outcome is *unknown*, because it was proposed but not answered by its deadline.
 
-After an unknown outcome, the caller may ask again with `repeat`. For that purpose the entry is kept for a while, with
-its answers if they arrive late, and the ledger is told to keep its answers too.
+With an unknown outcome the caller gets a *call ID*, `PROPOSER-SEQ-POSITION`, where the position is that of the call in
+its entry. The caller may pass this ID to `repeat` to learn the answer. Although the call has ended, its entry is
+therefore kept for `UNKNOWN_KEPT_S`, together with any answers that arrive late.
 """
 
 from __future__ import annotations
@@ -43,8 +44,8 @@ RESEND_FIRST_S = 0.3  # the wait before an unanswered entry is proposed again; i
 RESEND_LAST_S = 2.0
 UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger must store the answers to these and all later entries
 UNKNOWN_KEPT_S = 60.0
-# The commands whose flush `--sync interval` defers, so that a power failure may lose them.
-# docs/develop/consensus.md describes the recovery.
+# With `--sync interval`, an entry that has only these commands is not flushed to disk immediately, so a power failure
+# may lose it. docs/develop/consensus.md describes the recovery.
 LAZY = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
 # The prefixes of entries other than membership changes. The second byte says whether to flush immediately.
 REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"
@@ -60,7 +61,7 @@ class Call:
     size_bytes: int = 32  # an upper estimate of the encoded command
     needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
     urgent: bool = False  # flush the entry before acknowledging it, whatever its commands
-    alone: bool = False  # true only for a membership change, which needs an entry of its own
+    alone: bool = False  # whether this is a membership change, which must be alone in its entry
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
     opens_session: bool = False  # all other calls wait for this one, because they need an open session to take effect
     opcode: int = 0  # set for commands that some members may not support
@@ -100,7 +101,15 @@ class _UnknownEntry:
 
 @dataclass(slots=True)
 class GroupCommit:
-    """The calls of one process. `proposer` is its random ID, and entries are tracked by their sequence number."""
+    """The calls of one process.
+
+    Attributes:
+        proposer: The random ID of this process.
+        session: This node's session, or `None` while it has no open one.
+        waiting: The queue of calls that are not in an entry yet.
+        in_flight: The entries that have been proposed but not answered, by sequence number.
+        unknown: The entries that are kept for `repeat`, by sequence number.
+    """
 
     proposer: int
     session: int | None = None
@@ -127,7 +136,7 @@ class GroupCommit:
             self._expire_at = min(self._expire_at, call.deadline)
 
     def add_first(self, call: Call) -> None:
-        """Queue one of the node's few internal calls at the front, ignoring the limits, since all others need them."""
+        """Queue an internal call, such as the one that opens the session, at the front and regardless of the limits."""
         self.waiting.appendleft(call)
         self.waiting_bytes += call.size_bytes
         self._expire_at = min(self._expire_at, call.deadline)
@@ -141,7 +150,9 @@ class GroupCommit:
             return
         kept = self.unknown.get(seq)
         entry = self.in_flight.get(seq)
-        if proposer != self.proposer or (kept is None and (entry is None or position in entry.calls)):
+        # A call that ends with an unknown outcome is removed from `entry.calls`, even if its entry stays in flight.
+        has_ended_in_flight = entry is not None and position not in entry.calls
+        if proposer != self.proposer or (kept is None and not has_ended_in_flight):
             call.fail(
                 OutcomeUnknown(
                     f"call {call_id} is not known in this process and cannot be repeated: read the current state instead"
@@ -195,7 +206,7 @@ class GroupCommit:
             for call in calls:
                 call.fail(Refused(f"a value in this call, or in one batched with it, cannot be encoded: {error}"))
             return None
-        if calls[0].alone:
+        if calls[0].alone:  # a membership change
             data = MEMBERSHIP + data
         elif all(command[0] in LAZY for command in commands) and not any(call.urgent for call in calls):
             data = REGULAR_LAZY + data
@@ -215,8 +226,8 @@ class GroupCommit:
         """Return whether to wait for more calls before building the next entry.
 
         An entry costs nearly the same for one call as for many, and a caller that gets an answer is likely to call
-        again. The wait ends when as many calls are queued as are in flight, or after `GATHER_S`. Under load, two halves
-        of the callers thus take turns.
+        again. The wait ends when as many calls are queued as are in flight, or after `GATHER_S`. Under load, about half
+        of the callers are thus in flight while the other half fills the next entry.
         """
         if not self.in_flight or now - self._proposed_at >= GATHER_S:
             return False
@@ -245,7 +256,10 @@ class GroupCommit:
         return calls
 
     def answered(self, seq: int, answers: list[Any] | None, now: float) -> None:
-        """End the calls of entry `seq`, which the local replica has applied. Calling this again changes nothing."""
+        """End the calls of entry `seq`, which the local replica has applied. Calling this again changes nothing.
+
+        `answers` is `None` if the ledger skipped the entry because it no longer tracks that proposer or `seq`.
+        """
         if seq in self.unknown and answers is not None:
             self.unknown[seq] = replace(self.unknown[seq], answers=answers)
         entry = self.in_flight.pop(seq, None)
@@ -279,9 +293,12 @@ class GroupCommit:
         self._expire_at = min([self._expire_at, *(call.deadline for call in to_resend)])
 
     def end_membership_changes(self, members: tuple[str, ...], now: float) -> None:
-        """End all pending membership changes, so that none undoes a later one. Call when `members` may be new."""
+        """End all pending membership changes. Call after applying a change or a snapshot, with the resulting `members`.
+
+        A change that stayed pending would be resent, and could undo a later change.
+        """
         for call in self.waiting:
-            if call.alone:
+            if call.alone:  # a membership change
                 _finish_change(call, members)
         for seq, entry in list(self.in_flight.items()):
             if entry.data.startswith(MEMBERSHIP):

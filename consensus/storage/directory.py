@@ -4,8 +4,8 @@ The directory holds the *journal* (the Raft log, in segment files), the snapshot
 with the term and vote), and a *reserve* file that is deleted to free space on a full disk.
 
 The file `identity` is written last during the first start. Once it exists, the vote slots and the journal must exist
-too. If one is missing, the node refuses to start instead of recreating it. `identity` also stores the founding members,
-the sync mode, and the machine's boot ID at the last start.
+too. If one is missing, the node refuses to start instead of recreating it, and the error ends with the advice in
+`REJOIN`. `identity` also stores the founding members, the sync mode, and the machine's boot ID at the last start.
 
 A node may lack data that it once acknowledged in two cases: its directory is new and may replace a lost one, or it uses
 `--sync interval` and the boot ID has changed, so a power failure may have lost unflushed entries. Until it has caught
@@ -123,8 +123,8 @@ def _open(disk: Disk, requested: _Identity, cluster: str, node: str, segment_byt
         _first_start(disk, names, requested, cluster, node)
     stored = _read_identity(disk, cluster, node)
     _refuse_missing(disk)
-    interval = SyncMode.INTERVAL in (requested.sync, stored.sync)
-    must_catch_up = stored.must_catch_up or (interval and requested.boot_id != stored.boot_id)
+    defers_flushes = SyncMode.INTERVAL in (requested.sync, stored.sync)
+    must_catch_up = stored.must_catch_up or (defers_flushes and requested.boot_id != stored.boot_id)
     current = replace(stored, sync=requested.sync, boot_id=requested.boot_id, must_catch_up=must_catch_up)
     if current != stored:
         _replace_identity(disk, reserve, current, cluster, node)

@@ -6,19 +6,22 @@ Tasks run in *runners*, which are worker processes or remote workers. A runner l
 that are deployed together. Its *form* says how it runs tasks: one at a time, in threads or in an event loop. The
 runners with the same source and form are a *pool*.
 
-Queued tasks wait in one of their pool's four *lanes*: CPU-bound or I/O-bound, and short or long. The lane is learned
-from a handler's measured runs, and the result is called its *label*. Tasks leave a lane in *batches*, each of which is
-sent to one slot of a runner.
+There is one queue for each handler and *kind*, a named subset of the handler's tasks. Each queue is in one of its
+pool's four *lanes*: CPU-bound or I/O-bound, and short or long. The queue's *label* names that lane, and is learned from
+measured runs. Tasks leave a lane in *batches*, each of which is sent to one slot of a runner.
 
 `Scheduler` mostly routes each event to its parts, which append to one shared list of instructions:
 
 - `Backlog` holds the queued tasks and enforces the limits.
 - `Sender` chooses the next batch for each free slot.
 - `OverrunWatch` looks for running tasks that take too long.
-- `Upkeep` decides how many runners and slots each pool has.
+- `Upkeep` decides how many runners and slots each pool has. Starting and resizing runners to match is *staffing*.
+- `RunTally` counts the runs of each handler.
+- `CapacityView` (`view`) describes the free capacity to callers that keep their own backlog. Its `revision` must be
+  incremented whenever handlers, labels or limits change.
 
-In this module, `runner` is a runner's ID, and `record` is what the scheduler knows about that runner. A `number`
-identifies a task while it is in a runner.
+In this module, `runner` is a runner's ID, and `record` is what the scheduler knows about that runner, including the ID
+as `record.number`. Any other `number` identifies a task while it is in a runner.
 """
 
 from __future__ import annotations
@@ -86,7 +89,7 @@ class Scheduler:
         self.view = CapacityView(labels, handlers, self.backlog)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
-        self._runner_number = 0
+        self._last_runner_id = 0
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._needs_staffing = True  # set whenever runners may have to be started or resized
         self._is_stopping = False
@@ -102,7 +105,7 @@ class Scheduler:
         self._needs_staffing = True
 
     def settle(self, now: float, unproven: Collection[str] | None = None) -> None:
-        """Reassign queues after handlers have moved to another source or been removed.
+        """Move each queue to its current pool, after handlers have changed their source or been removed.
 
         `unproven` lists the handlers whose new version may still be rolled back. Only a few of their tasks run at a
         time.
@@ -126,14 +129,14 @@ class Scheduler:
         return pool.source
 
     def arrived(self, source: Source, slots: int, now: float) -> int:
-        """Add a ready remote runner and return its number. Call `gone` when it leaves."""
+        """Add a ready remote runner and return its ID. Call `gone` when it leaves."""
         pool = self.pools[source, Form.THREADS]
-        runner = RunnerLoad(self._next_runner(), pool.form, slots=slots, started_s=now)
-        runner.state = RunnerState.READY
-        self._upkeep.arrived(pool, runner)
-        self._runners[runner.number] = pool, runner
+        record = RunnerLoad(self._next_runner(), pool.form, slots=slots, started_s=now)
+        record.state = RunnerState.READY
+        self._upkeep.arrived(pool, record)
+        self._runners[record.number] = pool, record
         self.backlog.relabel_all(now)
-        return runner.number
+        return record.number
 
     def resized(self, runner: int, slots: int) -> None:
         """Set a remote runner's number of slots, which is 0 while it is unreachable."""
@@ -203,12 +206,12 @@ class Scheduler:
         if runner not in self._runners:
             return [None] * len(numbers)
         pool, record = self._runners[runner]
-        # Each group is a batch, those of its tasks that ended (`part`), and whether they were its last.
+        # There is one group per batch: the batch, its tasks among `numbers`, and whether the whole batch has now ended.
         groups = record.close(numbers)
         try:
-            for batch, part, is_over in groups:
+            for batch, ended_tasks, is_over in groups:
                 if batch is not None:
-                    count = len(part) - part.count(None)
+                    count = len(ended_tasks) - ended_tasks.count(None)
                     record.last_ended = batch
                     self._sender.ended(pool, record, batch, count, now, is_over=is_over)
                     self._upkeep.count_finished(record, batch.queue.handler, count, now)
@@ -217,8 +220,8 @@ class Scheduler:
             for batch, _, is_over in groups:
                 if batch is not None and is_over:
                     batch.forget()
-        # Join the parts. A single part is returned without copying it.
-        return groups[0][1] if len(groups) == 1 else [task for _, part, _ in groups for task in part]
+        # Join the groups' tasks. Those of a single group are returned without copying them.
+        return groups[0][1] if len(groups) == 1 else [task for _, tasks, _ in groups for task in tasks]
 
     def returned(self, runner: int, numbers: Sequence[int], now: float) -> list[Task]:
         """Requeue tasks that were sent but never started. Return any that an internal error kept out of the queue."""
@@ -226,9 +229,10 @@ class Scheduler:
             return []
         pool, record = self._runners[runner]
         displaced: list[Task] = []
-        for batch, part, is_over in reversed(record.close(numbers)):  # each goes to the front, so the oldest is last
+        # Each batch goes to the front of its queue, so the oldest must be put back last.
+        for batch, unstarted, is_over in reversed(record.close(numbers)):
             if batch is not None:
-                tasks = [task for task in part if task is not None]
+                tasks = [task for task in unstarted if task is not None]
                 self.tally.returned(batch.queue.handler, len(tasks))
                 try:
                     self._sender.ended(pool, record, batch, len(tasks), now, is_over=is_over)
@@ -261,6 +265,7 @@ class Scheduler:
         """Look for overlong tasks among a runner's running ones, given as `(number, start time)` pairs."""
         if runner in self._runners:
             pool, record = self._runners[runner]
+            # When tasks turn out to be long, the pool may get extra slots (`spares`) to keep serving short ones.
             spares, running_long = pool.spares, pool.running_long
             self._apply_label_changes(self._overrun_watch.inspect_running(pool, record, running, now), now)
             if pool.running_long != running_long:
@@ -352,8 +357,8 @@ class Scheduler:
                 self._needs_staffing = self.backlog.needs_runners = False
                 self._upkeep.staff(now)  # decides which runners to start or resize; new ones are indexed below
                 for pool in self.pools.values():
-                    for number, record in pool.runners.items():
-                        self._runners.setdefault(number, (pool, record))
+                    for runner, record in pool.runners.items():
+                        self._runners.setdefault(runner, (pool, record))
             for pool in self.pools.values():
                 if pool.runners:
                     self._sender.fill(pool, now)
@@ -362,8 +367,8 @@ class Scheduler:
         return out
 
     def _next_runner(self) -> int:
-        self._runner_number += 1
-        return self._runner_number
+        self._last_runner_id += 1
+        return self._last_runner_id
 
     def _apply_label_changes(self, changes: Sequence[Label], now: float) -> None:
         """Move the affected queues to their new lanes, and keep the labels for `label_changes`."""
@@ -376,7 +381,7 @@ class Scheduler:
     # Views.
 
     def rooms(self) -> dict[Lane, int]:
-        """Return how many more tasks each lane wants."""
+        """Return each lane's free capacity, as the number of additional tasks that it wants."""
         if self._upkeep.pressure.is_short_of_memory:
             return dict.fromkeys(Lane, 0)
         return rooms(self.pools, self.backlog)

@@ -48,7 +48,8 @@ class _StoppedEarly(BaseException):
 
 
 POLL_S = 0.2  # polling interval for a failed node; signals are noticed immediately
-SHUTDOWN_MARGIN_S = 60.0  # added to the grace period: four times the margin recommended for orchestrators
+# A shutdown that outlasts the grace period by this much is aborted. The docs advise orchestrators to allow 15 s.
+SHUTDOWN_MARGIN_S = 60.0
 EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
 # At the default threshold of 700 objects, garbage collection is an eighth of a task's cost, yet tasks create no cycles.
 GC_THRESHOLD = (50_000, 20, 50)
@@ -150,9 +151,8 @@ def _run(settings: NodeSettings, *, json_output: bool) -> None:
 
 def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.Event, *, json_output: bool) -> None:
     """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
-    from quorate.cluster.node.core_affinity import CoreAffinity
-
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
+    from quorate.cluster.node.core_affinity import CoreAffinity
     from quorate.cluster.node.node import Node
     from quorate.cluster.server.api_server import ApiServer
     from quorate.cluster.server.guard import Guard

@@ -143,10 +143,10 @@ class TaskFile:
                 keys = client.reserve(len(batch))
                 self._write({"drawn": start, "keys": keys})
             tasks = [replace(task, key=key) for (_, task), key in zip(batch, keys, strict=True)]
-            # Tasks with a failed order key are not sent. Merge their refusals with the cluster's answers, in order.
-            sent = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_order_keys]))
+            # Tasks with a failed order key are not sent, and `behind_failure` builds their refusals.
+            replies = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_order_keys]))
             answers = [
-                behind_failure(task.key, "invalid") if task.order_key in failed_order_keys else next(sent)
+                behind_failure(task.key, "invalid") if task.order_key in failed_order_keys else next(replies)
                 for task in tasks
             ]
             failed_order_keys |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}

@@ -141,15 +141,15 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
             table.add_row(view.node, source.name, source.version, source.state, ", ".join(source.handlers), source.why)
     print_table(table)
     # `waiting` covers the whole cluster. Prefer a node that has finished counting (`is_all_waiting`).
-    best = max(views, key=lambda view: view.is_all_waiting)
-    for queue in best.waiting:
+    cluster_view = max(views, key=lambda view: view.is_all_waiting)
+    for queue in cluster_view.waiting:
         echo(
             f"{counted(queue.tasks, 'task')} waiting for {queue.handler}, which no node has: use `quorate "
             f"handlers rename {queue.handler} NEW` or `quorate purge handler:{queue.handler}`"
         )
-    if not best.is_all_waiting:
+    if not cluster_view.is_all_waiting:
         echo("the scan of waiting tasks is not finished: more tasks may be waiting for a missing handler")
-    for renamed in best.renames:
+    for renamed in cluster_view.renames:
         echo(
             f"{renamed.old} was renamed to {renamed.new} by {renamed.who} ({local_time(renamed.at_ms)}); undo with `quorate "
             f"handlers unrename {renamed.old}`"

@@ -1,12 +1,18 @@
-"""The batch shortcut of `TaskLife`: advances many claimed tasks together while nothing unusual happens to them.
+"""Advances many tasks together through their normal steps, as a shortcut for the state machine `TaskLife`.
 
-`TaskLife` is the state machine for claimed tasks. A *key* is a task's integer ID. The *ledger* is the state that Raft
-replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a key, and a *mark*
-records the key as *executed*: finished, with any outcome.
+`TaskLife` handles the tasks that need permission to run from the *ledger*, the state that Raft replicates. The ledger
+identifies a task by its *key*, an integer ID. Nearly all of these tasks take the same steps:
 
-A task is *undisturbed* as long as its first claim is granted, its run succeeds and its mark is accepted. Each method
-handles one event for the undisturbed tasks of a batch. It returns the other tasks, which go through the transition
-table in `task_life.py` one by one.
+1. CLAIMING: the node asks for a *claim*, the exclusive right to run the key.
+2. RUNNING: the executor runs the task.
+3. STORING_RESULT: the result, if there is one, is written to Kafka.
+4. MARKING: the node asks the ledger to *mark* the key as executed. Then the record's Kafka offset may be committed.
+
+A task is *undisturbed* as long as each step succeeds at the first attempt. Each event method here advances the
+undisturbed tasks of a batch. It returns the other tasks, which go through the transition table in `task_life.py` one by
+one.
+
+Nothing here does I/O. The methods add their requests to the buffer `Steps.out`, to be carried out later.
 """
 
 from __future__ import annotations
@@ -21,7 +27,7 @@ from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.consensus import ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Task
 
-_new = tuple.__new__  # five times as fast as `Task._replace`
+_new_tuple = tuple.__new__  # builds a `Task` five times as fast as `Task._replace` does
 
 
 class Batches:
@@ -40,9 +46,11 @@ class Batches:
         keys: list[int] = []
         for record in records:
             key = record.task.key
-            # Retries and tasks that need a check are not undisturbed. Nor are keys from a lost ledger, keys that are
-            # already in flight, and keys that are being cancelled (`unwanted`).
+            # Leave out automatic retries (`after`), an operator's retries of dead tasks (`retry_of`), and tasks whose
+            # handler must first check whether their effect has already happened.
             is_disturbed = record.after or record.retry_of or record.terms.is_always_checked
+            # Also leave out keys that were issued before the ledger's data was lost, so that their earlier claims are
+            # unknown, keys that are already in flight, and keys that are being cancelled (`unwanted`).
             if is_disturbed or key < lost_below or key in in_flight or key in unwanted:
                 others.append(record)
             else:
@@ -54,12 +62,14 @@ class Batches:
         return others
 
     def claimed(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> list[tuple[int, ClaimAnswer]]:
-        """Run the tasks whose first claim succeeded, and return the others. Such tasks usually share one answer."""
+        """Run the tasks whose first claim was granted, and return the other keys with their answers."""
         store = self._store
         session, undisturbed = store.session, store.undisturbed
-        first_claim_ids: set[int] = set()
+        # Many keys share one answer object, so examine each object once and remember the granting ones by `id()`.
+        # A claim counts only in the node's current *session*, its membership in the ledger, while the lease is held.
+        granting_ids: set[int] = set()
         if store.is_leased and not store.is_stopping:
-            first_claim_ids = {
+            granting_ids = {
                 answer_id
                 for answer_id, answer in distinct(answers).items()
                 if answer.kind is ClaimKind.GO and answer.session == session and answer.attempt == 1
@@ -67,7 +77,7 @@ class Batches:
         granted: list[int] = []
         others: list[tuple[int, ClaimAnswer]] = []
         for key, answer in zip(keys, answers, strict=True):
-            if id(answer) in first_claim_ids and undisturbed.get(key) is State.CLAIMING:
+            if id(answer) in granting_ids and undisturbed.get(key) is State.CLAIMING:
                 undisturbed[key] = State.RUNNING
                 granted.append(key)
             else:
@@ -75,7 +85,7 @@ class Batches:
         tasks = [store.records[key].task for key in granted]
         # Copy each task with attempt 1 and with the session as its lease.
         self._steps.out.runs += [
-            _new(
+            _new_tuple(
                 Task,
                 (seq, key, 1, handler, arguments, kind, level, session, expires_ms, stored_s, answered, trace, meta),
             )
@@ -84,7 +94,7 @@ class Batches:
         return others
 
     def succeeded(self, keys: Sequence[int], results: Sequence[bytes]) -> list[tuple[int, bytes | None]]:
-        """Store the results, or mark the tasks if there are none. Return the other keys with their results."""
+        """Store the tasks' results, or mark the tasks if `results` is empty. Return the other keys and results."""
         done, others = self._split_by_state(keys, State.RUNNING)
         if not results:
             self.mark(done)
@@ -107,8 +117,10 @@ class Batches:
             self._steps.out.claimed_marks.setdefault(Outcome.DONE, []).extend(zip(keys, repeat(1)))
 
     def marked(self, keys: Sequence[int], answers: Sequence[ExecuteAnswer]) -> list[tuple[int, ExecuteAnswer]]:
-        """Complete the offsets of the marked tasks, and return the other keys with their answers."""
-        if ExecuteAnswer.OVERTAKEN in answers:  # a key has been claimed again since, so its mark was refused
+        """Forget the marked tasks and allow their offsets to be committed. Return the other keys and answers."""
+        # OVERTAKEN means that a mark was refused, because the key has been claimed again. In that case the whole batch
+        # is left to the transition table.
+        if ExecuteAnswer.OVERTAKEN in answers:
             return list(zip(keys, answers, strict=True))
         store = self._store
         marked, others = self._split_by_state(keys, State.MARKING)
@@ -116,7 +128,7 @@ class Batches:
             del store.undisturbed[key]
         records = list(map(store.records.pop, marked))
         store.held_bytes -= sum([len(record.value) for record in records])
-        for origin, group in groupby(records, attrgetter("origin")):
+        for origin, group in groupby(records, attrgetter("origin")):  # the queue and partition of the records
             self._steps.out.completed.setdefault(origin, []).extend([record.offset for record in group])
         if not others:
             return []
@@ -127,7 +139,8 @@ class Batches:
         """Split the keys, without duplicates, into the undisturbed ones in `state` and the others."""
         states = dict(zip(keys, map(self._store.undisturbed.get, keys), strict=True))
         others = [key for key, each in states.items() if each is not state]
-        return [key for key, each in states.items() if each is state] if others else list(states), others
+        matching = [key for key, each in states.items() if each is state] if others else list(states)
+        return matching, others
 
 
 def distinct(answers: Sequence[ClaimAnswer]) -> dict[int, ClaimAnswer]:

@@ -46,7 +46,13 @@ class NodeLoad(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneBacklog:
-    """The unfinished tasks of one lane in the cluster. `mean_s` is their mean run time, going by their handlers."""
+    """The unfinished tasks of one lane in the cluster.
+
+    Attributes:
+        records: The number of tasks.
+        slots: How many of them the nodes can run concurrently.
+        mean_s: Their expected mean run time, estimated from the run times of their handlers.
+    """
 
     records: int = 0
     slots: int = 0
@@ -63,16 +69,19 @@ class ClusterBacklog:
     """The backlog of the whole cluster.
 
     Attributes:
-        counts: By handler and kind.
-        lanes: By lane, and for `DELAYED` and `PARKED` (held tasks, and those of a paused or missing handler).
+        counts: The unfinished tasks of each handler and kind.
+        lanes: The backlog of each lane. The extra entry `DELAYED` counts the tasks that are not due yet, and `PARKED`
+            those that cannot run now: held tasks, and waiting tasks of a paused or missing handler.
         tasks: Waiting and dispatched tasks by handler.
         dispatched: Dispatched tasks by handler.
         run_s: The mean run time of each measured handler.
         missing: Waiting tasks of each handler that no node has.
-        filling: The handlers that fill an index that is above its size limit.
+        filling: The handlers that use the most memory in an index that is over its size limit. Their submits are
+            refused.
         is_complete: Whether every partition was reported.
-        counted_ms: The wall-clock time at which that was last true, or 0.
-        complete_ms: The same, but no later than the last count of the delayed tasks. The caller applies that bound.
+        counted_ms: The wall-clock time of the last count in which every partition was reported, or 0.
+        complete_ms: The last time at which both the partitions and the delayed tasks had been counted. `BacklogCounter`
+            sets it to `counted_ms`, and its caller lowers it if the count of the delayed tasks is older.
     """
 
     counts: Sequence[QueueCount] = ()
@@ -88,7 +97,7 @@ class ClusterBacklog:
 
 
 class BacklogCounter:
-    """Sums the nodes' reports. For one thread.
+    """Sums the nodes' reports. Not thread-safe.
 
     Args:
         lane_for: Returns the current lane of a handler and kind.
@@ -97,7 +106,7 @@ class BacklogCounter:
 
     def __init__(self, lane_for: Callable[[str, str], str], is_known: Callable[[str], bool]) -> None:
         self._lane_for, self._is_known = lane_for, is_known
-        self._complete: dict[tuple[str, str], QueueCount] = {}
+        self._last_complete_counts: dict[tuple[str, str], QueueCount] = {}
         self._complete_ms = 0
 
     def count(
@@ -107,17 +116,19 @@ class BacklogCounter:
         counts, is_complete = self._merge([node.summary for node in nodes], partitions, now_ms)
         by_lane, work_s = Counter({DELAYED: delayed}), defaultdict[str, float](float)
         tasks, dispatched, missing = Counter[str](), Counter[str](), Counter[str]()
-        for one in counts:
-            is_missing = bool(one.handler) and not self._is_known(one.handler)
-            blocked = one.waiting if is_missing or one.handler in paused else 0
-            lane, active = self._lane_of(one), one.waiting - blocked + one.dispatched
-            by_lane[lane] += active
-            work_s[lane] += active * _run_s(one.handler, lane, nodes)
-            by_lane[PARKED] += one.held + blocked
-            tasks[one.handler] += one.waiting + one.dispatched
-            dispatched[one.handler] += one.dispatched
-            if is_missing and one.waiting:
-                missing[one.handler] += one.waiting
+        for queue in counts:
+            handler = queue.handler
+            is_missing = bool(handler) and not self._is_known(handler)
+            # Only tasks that can run count toward their lane's work. The others are parked.
+            blocked = queue.waiting if is_missing or handler in paused else 0
+            lane, runnable = self._lane_of(queue), queue.waiting - blocked + queue.dispatched
+            by_lane[lane] += runnable
+            work_s[lane] += runnable * _run_s(handler, lane, nodes)
+            by_lane[PARKED] += queue.held + blocked
+            tasks[handler] += queue.waiting + queue.dispatched
+            dispatched[handler] += queue.dispatched
+            if is_missing and queue.waiting:
+                missing[handler] += queue.waiting
         measured: dict[str, list[float]] = {}
         for node in nodes:
             for handler, run_s in node.run_s.items():
@@ -129,7 +140,7 @@ class BacklogCounter:
             dispatched=dispatched,
             run_s={handler: sum(each) / len(each) for handler, each in measured.items()},
             missing=dict(sorted(missing.items())),
-            filling={handler for node in nodes for handler in _filling(node.summary)},
+            filling={handler for node in nodes for handler in _handlers_filling(node.summary)},
             is_complete=is_complete,
             counted_ms=self._complete_ms,
             complete_ms=self._complete_ms,
@@ -147,7 +158,7 @@ class BacklogCounter:
         reported: set[int] = set()
         for summary in summaries:
             if not reported.isdisjoint(summary.partitions):
-                continue  # from a previous owner
+                continue  # a newer report covers one of these partitions, so this one is from a previous owner
             reported.update(summary.partitions)
             for one in summary.counts:
                 # A count without a handler sums up a lane's small queues, which did not fit into the report.
@@ -155,9 +166,9 @@ class BacklogCounter:
                 counts[handler_kind] = add_counts(counts[handler_kind], one) if handler_kind in counts else one
         is_complete = 0 < partitions <= len(reported)
         if is_complete:
-            self._complete, self._complete_ms = counts, now_ms
+            self._last_complete_counts, self._complete_ms = counts, now_ms
         elif now_ms - self._complete_ms < FALLBACK_MS:
-            for handler_kind, before in self._complete.items():
+            for handler_kind, before in self._last_complete_counts.items():
                 counts[handler_kind] = max(counts.get(handler_kind, before), before, key=unfinished)
         return counts.values(), is_complete
 
@@ -179,8 +190,8 @@ def add_counts(one: QueueCount, other: QueueCount) -> QueueCount:
     )
 
 
-def _filling(summary: IndexSummary) -> Iterable[str]:
-    """Yield the largest handlers of an oversized index, until the others take at most half of the limit."""
+def _handlers_filling(summary: IndexSummary) -> Iterable[str]:
+    """Yield the handlers that use the most memory in an oversized index, until the rest fit in half of the limit."""
     if summary.index_bytes <= INDEX_BYTES_MAX:
         return
     sizes = Counter[str]()
@@ -201,7 +212,11 @@ def _run_s(handler: str, lane: str, nodes: Iterable[NodeLoad]) -> float:
 
 
 def _lane_backlog(records: int, work_s: float, lane: str, nodes: Iterable[NodeLoad]) -> LaneBacklog:
-    """Describe a lane. An empty one has the mean of its recent tasks, for those that are admitted before the next count."""
+    """Describe a lane that has `records` tasks with a total expected run time of `work_s`.
+
+    An empty lane gets the mean run time that the nodes have measured in it. Admission control needs that estimate for
+    the tasks that it accepts before the next count.
+    """
     loads = [node.lanes[lane] for node in nodes if lane in node.lanes and node.lanes[lane].slots > 0]
     mean_s = work_s / records if records else _mean([(load.mean_s, load.slots) for load in loads if load.mean_s > 0])
     return LaneBacklog(records=records, slots=sum(load.slots for load in loads), mean_s=mean_s)

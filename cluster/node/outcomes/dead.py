@@ -75,7 +75,7 @@ class DeadTasks:
         producer: TaskProducer,
     ) -> None:
         self._kafka, self._topic = kafka, dead_topic(prefix)
-        self._keys, self._results, self._submits, self._producer = keys, results, submits, producer
+        self._ledger, self._results, self._submits, self._producer = keys, results, submits, producer
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
@@ -91,9 +91,10 @@ class DeadTasks:
     ) -> SettledPage:
         """Retry or discard one page of dead tasks. Raises `Refused`, `Unavailable`.
 
-        Tasks that are already settled are skipped, and reported as such if the filter names them. Tasks submitted since
-        the first page are skipped too, such as retries that have died again. For that, the cursor has the form
-        "PARTITION:OFFSET@MS", where MS is the time at which the first page was requested.
+        Tasks that are already settled are skipped. If the filter lists one by key or place, it is reported with an
+        error. Unless they are listed, tasks submitted since the first page are skipped too, such as retries that have
+        died again. For that, the cursor has the form "PARTITION:OFFSET@MS", where MS is the time at which the first
+        page was requested.
         """
         if verb not in tuple(Verb):
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
@@ -126,7 +127,7 @@ class DeadTasks:
 
     def _is_dead(self, key: int) -> bool:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
-        return self._keys.outcome(key) in FINAL_FAILURES
+        return self._ledger.outcome(key) in FINAL_FAILURES
 
     def _scan(
         self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
@@ -148,7 +149,7 @@ class DeadTasks:
         search = DeadSearch(
             query=dead_filter,
             limit=max(1, min(limit, PAGE_TASKS_MAX)),
-            outcome_of=lambda key: self._keys.outcome(key) or "",
+            outcome_of=lambda key: self._ledger.outcome(key) or "",
             is_settled=self._results.is_settled,
             submitted_before_ms=submitted_before_ms,
         )
@@ -156,13 +157,13 @@ class DeadTasks:
         start_offsets = (
             first_offsets(self._results.dead_positions(dead_filter.keys), positions) if search.names_records else None
         )
-        size_bytes, counted = 0, 0
+        size_bytes, match_count = 0, 0
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             next_cursor = ""
             for record in topic.records(cursor, start_offsets):
                 search.scan(record)
-                if len(search.found) > counted:  # this record matched
-                    counted, size_bytes = len(search.found), size_bytes + len(record.value)
+                if len(search.found) > match_count:  # this record matched
+                    match_count, size_bytes = len(search.found), size_bytes + len(record.value)
                 if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
                     next_cursor = f"{record.partition}:{record.offset + 1}"
                     break
@@ -176,7 +177,7 @@ class DeadTasks:
     def _catch_up_with_ledger(self, timeout_s: float) -> None:
         """Catch up with the ledger, to see every task that any node reports as dead. Without a quorum, go on."""
         try:
-            self._keys.barrier(timeout_s=timeout_s)
+            self._ledger.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             _log.debug("dead_tasks_without_barrier why=%s", error)
 
@@ -193,7 +194,7 @@ class DeadTasks:
         until_ms = int((time.time() + RETRY_BINDING_TTL_S) * 1000)
         new_keys = self._submits.draw(len(retries), max(0.1, deadline - time.monotonic()))
         stored = store_bound(
-            self._keys,
+            self._ledger,
             self._producer,
             [
                 ToStore(

@@ -28,7 +28,9 @@ from quorate.executor.retries import MISFIT
 MAGIC = b"QL\x01"
 CHECKPOINT_MAGIC = b"QC"
 FIXED_BYTES = len(MAGIC) + 2
-CALL_CHARACTERS_MAX = 500  # of argument names in a header; a task with more is tried on any node
+# The limit for the total length of the argument names in a header. Above it they are omitted, and any node may try
+# the task.
+CALL_CHARACTERS_MAX = 500
 HEADERS_CACHED = 4096
 
 
@@ -51,8 +53,8 @@ def header_of(queue: QueueId) -> bytes:
 def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
     """Return the queue of a task that comes without a header, from a delay topic or a topic of an earlier version."""
     options, call = envelope.options, None
-    # If the arguments did not fit one node's version of the handler, the queue records their shape, so that the task
-    # can go to a node whose version accepts them.
+    # A `MISFIT` failure means that the arguments did not match the handler's signature on one node. The queue then
+    # records their shape, so that the task can go to a node whose version of the handler accepts them.
     if isinstance(failures := options.get(FAILURES), dict) and MISFIT in failures:
         call = call_shape(envelope.arguments)
         if call is not None and sum(len(str(name)) + 1 for name in call.names) > CALL_CHARACTERS_MAX:

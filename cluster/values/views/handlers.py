@@ -1,7 +1,6 @@
 """The results of operator calls about the loaded handlers and their runs.
 
-A *handler* is a task function, and a *runner* is a worker process that runs handlers for a node. A *parked* task is
-one that cannot run now, for example because no node has its handler.
+A *handler* is a task function, and a *runner* is a worker process that runs handlers for a node.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ class SourceView:
         kind: The type of source.
         version: The version of the source.
         state: `"loading"`, `"ready"`, `"on trial"`, `"failed"`, `"disabled"`, or `"refused"` for a plugin that was not
-            loaded.
+            loaded. A new version is on trial while it can still be rolled back if its first runs fail.
         handlers: The names of the handlers that it provides.
         why: Its most recent error, or empty.
         newest: The version that was requested last. It differs from `version` while it loads, and after it was rejected

@@ -1,4 +1,8 @@
-"""The OpenAPI document of the HTTP API. Its options, states and error codes derive from their definitions."""
+"""Builds the OpenAPI document of the HTTP API.
+
+The task options, states and error codes are read from the code that defines them, so the document stays in step with
+it. `TEXTS` names the options that are strings, and `SECONDS` those that are durations.
+"""
 
 from __future__ import annotations
 

@@ -17,23 +17,34 @@ from quorate.executor.worker_process.reporting.thread_clocks import Clocks, Thre
 if sys.platform != "win32":  # Windows runs only handler tests, which do not need `resource`
     import resource
 
-BRIEF_S = 50e-6  # below this mean run time, measure at most 1 task in 16
-LIGHT_S = 500e-6  # below this mean, measure 1 task in 4, which keeps the overhead under 4%
-BRIEF_EVERY, LIGHT_EVERY = 16, 4  # one task in this many is measured
-SELDOM_EVERY = 64  # for brief tasks whose measurements are less than `OFTEN_S` apart
-OFTEN_S = 0.010
-MEAN_WEIGHT = 0.2  # of the newest sample in the moving average
-PROOF_COUNT = 16  # measured runs before a handler can count as brief again after a slow run
-LEAST_FADES = 1.02  # the remembered minimum run time grows by this factor per sample, so an old one is forgotten
-ALWAYS_COUNT = 64  # the first runs are all measured, so that the node soon knows whether the handler is slow
+# The sampling rates. `Pace` describes how they are chosen.
+ALWAYS_COUNT = 64  # this many first runs are all measured, so that the node soon knows whether the handler is slow
+LIGHT_S, LIGHT_EVERY = 500e-6, 4  # keeps the overhead under 4%
+BRIEF_S, BRIEF_EVERY = 50e-6, 16
+OFTEN_S, SELDOM_EVERY = 0.010, 64
+
+MEAN_WEIGHT = 0.2  # the weight of the newest sample in the moving average
+RECHECK_COUNT = 16  # after an unexpectedly slow run, this many runs are all measured
+MINIMUM_GROWTH = 1.02  # the remembered minimum run time grows by this factor per sample, so an old one is forgotten
 _PAGE_BYTES = mmap.PAGESIZE
 
 
 class Pace:
-    """Decides which tasks of a handler are measured. `left` counts down, and the task that takes it to 0 is measured.
+    """Decides which runs of a handler are measured, and predicts whether its next run will be very short.
 
-    `is_brief` means that a task costs less than a thread switch. It is based on the fastest recent run, because
-    contention between threads inflates the mean.
+    The first `ALWAYS_COUNT` runs are all measured. After that, the rate depends on the mean run time:
+
+    - From `LIGHT_S` up, every run is measured.
+    - From `BRIEF_S` to `LIGHT_S`, one run in `LIGHT_EVERY` is measured.
+    - Below `BRIEF_S`, one run in `BRIEF_EVERY` is measured. If the last two samples were less than `OFTEN_S` apart,
+      the rate drops to one in `SELDOM_EVERY`.
+
+    Attributes:
+        left: The number of runs until the next measurement. The caller decrements it before each run, and measures the
+            run that takes it to 0.
+        is_brief: Whether a run is expected to cost less than a thread switch, so that a threaded worker need not wake
+            another thread for the next task. Unlike the sampling rate, this compares the fastest recent run with
+            `BRIEF_S`, because contention between threads inflates the mean.
     """
 
     __slots__ = ("_count", "_last_sample_s", "_mean_s", "_min_s", "is_brief", "left")
@@ -47,8 +58,8 @@ class Pace:
         self.left = 1
 
     def record_slow_run(self) -> None:
-        """Record that a task was unexpectedly slow, and measure `PROOF_COUNT` runs before trusting `is_brief` again."""
-        self._count = ALWAYS_COUNT - PROOF_COUNT  # every run is measured until the count reaches `ALWAYS_COUNT` again
+        """Record that a run was unexpectedly slow, and clear `is_brief` for at least `RECHECK_COUNT` measured runs."""
+        self._count = ALWAYS_COUNT - RECHECK_COUNT  # every run is measured until the count is `ALWAYS_COUNT` again
         self._min_s = math.inf
         self.left = 1
         self.is_brief = False
@@ -59,7 +70,7 @@ class Pace:
         self._count += 1
         mean_s = run_s if self._mean_s is None else self._mean_s + MEAN_WEIGHT * (run_s - self._mean_s)
         self._mean_s = mean_s
-        self._min_s = min(run_s, self._min_s * LEAST_FADES)
+        self._min_s = min(run_s, self._min_s * MINIMUM_GROWTH)
         self.is_brief = self._count >= ALWAYS_COUNT and self._min_s < BRIEF_S
         is_frequent = now_s - self._last_sample_s < OFTEN_S
         self._last_sample_s = now_s
@@ -95,10 +106,13 @@ class Meter:
         self._start = self._clocks.begin()
 
     def end(self, *, io_s: float = 0.0, probe_s: float = 0.0, exact: bool = True) -> Sample:
-        """Return the sample for the run since `begin`. `exact` means that no other task ran in the process meanwhile.
+        """Return the sample for the run since `begin`.
 
-        `probe_s` is the time that a thread waits for the GIL each time it wakes. Unless the sample is exact, that
-        waiting is subtracted from the blocked time.
+        Args:
+            io_s: The time that the handler spent in `Context.io` blocks.
+            probe_s: The time that a thread waits for the GIL each time it wakes. Unless the sample is exact, that
+                waiting is subtracted from the blocked time.
+            exact: Whether no other task ran in the process during this run. That can be true even without `is_alone`.
         """
         wall_s, cpu_s, run_queue_s = self._clocks.since(self._start)
         blocked_s = wall_s - cpu_s - run_queue_s
