@@ -24,7 +24,7 @@ from bench.workloads import failover_tasks
 from bench.workloads.failover_tasks import Failover
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 
-QUORATE_NODE = "bench.harness.ledger_node"
+QUORATE_NODE = "bench.harness.ledger_node"  # the module that each ledger node runs
 SNAPSHOT_EVERY_S = 60.0  # the default
 SETTLE_S = 0.5  # time spent probing before the kill, so that the ledger is busy
 ANSWER_WITHIN_S = 20.0

@@ -2,10 +2,10 @@
 
 Usage: `python -m bench.lanes [--json] [--quick]`
 
-A new node with two workers receives 200 one-second tasks together, and then 10 short tasks per second for 20 seconds.
-No handler declares a lane, so the executor has to learn which tasks are long. The long tasks sleep in one case and use
-a core in the other. Short tasks that never start are counted too. For comparison, the same flood then runs on another
-new node without short tasks.
+A new node with two workers receives a *flood* of 200 one-second tasks, and then 10 short tasks per second for 20
+seconds. No handler declares a lane, so the executor has to learn which tasks are long. The long tasks sleep in one case
+and use a core in the other. Short tasks that never start are counted too. For comparison, the same flood then runs on
+another new node without short tasks.
 
 A lane is a class of tasks with similar cost, such as `cpu-short` or `io-long`. The executor, which schedules a node's
 tasks, measures each handler and labels it with a lane. It keeps some workers free for the short lanes.
@@ -35,7 +35,8 @@ SHORT_PER_S = 10.0
 THREADS = 4
 SETTLED_AFTER_S = 5.0  # time to learn the lanes; only the `cold_` figures include short tasks submitted earlier
 WARM_UP_TASKS = 200
-LAST_START_WITHIN_S = 2.0  # how long to wait for the last short task; later starts are counted as the end of the run
+# How long to wait for the last short task. A task that has not started by then counts as waiting until the run's end.
+LAST_START_WITHIN_S = 2.0
 POLL_INTERVAL_S = 0.02
 FLOODS = {"sleep": ("sleep_long", ""), "burn": ("burn_long", "_burn")}  # handler and figure name suffix
 

@@ -1,7 +1,7 @@
 """Measures the task queues that `bench.noop` compares with Quorate: Huey, and Celery with late acknowledgment.
 
-These *peers* are measured on the same machine. Huey is among the fastest on a backlog. Each runs as its
-documentation describes, with two worker processes and a new broker that is filled before the workers start.
+These *peers* are measured on the same machine. Huey is included as one of the fastest at draining a backlog. Each runs
+as its documentation describes, with two worker processes and a new broker that is filled before the workers start.
 """
 
 from __future__ import annotations
@@ -65,15 +65,15 @@ def noop_tasks_per_s(name: str, *, quick: bool = False) -> float | str:
     count = round(peer.tasks * (QUICK_SHARE if quick else 1.0))
     directory = disk_directory(None)
     try:
-        programs = environment(name, peer.requirements)
+        bin_directory = environment(name, peer.requirements)
         with Redis(directory) as broker:
             counts = directory / "counts"
             counts.mkdir()
             environ = os.environ | {"BENCH_BROKER": broker, "BENCH_COUNTS": str(counts), "PYTHONPATH": str(ROOT)}
-            fill = [str(programs / "python"), "-m", "bench.peers.submitter", peer.module, str(count)]
+            fill = [str(bin_directory / "python"), "-m", "bench.peers.submitter", peer.module, str(count)]
             subprocess.run(fill, env=environ, check=True, capture_output=True, timeout=FILL_WITHIN_S)
             program, *arguments = peer.worker.split()
-            with running_worker([str(programs / program), *arguments], environ, directory / "worker.log"):
+            with running_worker([str(bin_directory / program), *arguments], environ, directory / "worker.log"):
                 return steady_rate(list(_watch(counts, count, directory / "worker.log")))
     except (PeerMissing, subprocess.SubprocessError) as error:
         return str(error)

@@ -235,7 +235,10 @@ class Celery:
             discovery.import_related(*self._pending_discoveries.pop(0))
 
     def _finish_loading(self) -> None:
-        """Finish loading. Unlike `load_tasks`, this must not run while Django is starting."""
+        """Import the task modules, run Django's checks, and set up django-celery-beat if it is used.
+
+        Unlike `load_tasks`, this must not run while Django is starting.
+        """
         self.load_tasks()
         django_site.run_checks()
         alias.warn_of_foreign_tasks()
@@ -286,7 +289,7 @@ class Celery:
 
         Raises:
             Refused: The application has no name, a schedule is invalid, or django-celery-beat is in use and this
-                process lacks the import alias.
+                process lacks the import alias, which makes `import celery` resolve to `quorate.celery`.
         """
         prefix = prefix_of(self.main)
         self._finish_loading()
@@ -298,7 +301,7 @@ class Celery:
         existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
         if (database := self._database_schedules) is not None:
             database.store(entries.values(), str(self.timezone))
-            # Only the task that copies the rows is scheduled here. That task manages the schedules of the rows.
+            # Only one schedule is stored here. It runs a task that creates and removes a schedule per database row.
             desired = [database.sync_schedule]
             existing = [name for name in existing if not name.startswith(database.prefix)]
         elif django_beat.is_configured(self) and any(

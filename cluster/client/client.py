@@ -155,6 +155,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         expires_s: float = 0.0,
         **kwargs: Any,
     ) -> TaskHandle: ...
+    # The decorator makes `help` and editors show the last overload's signature.
     @with_last_signature  # type: ignore[misc]  # `handler` may also be given by keyword
     def submit(self, handler: Any = None, /, *args: Any, **keywords: Any) -> TaskHandle:
         """Submit a task and return its handle once Kafka has acknowledged it.

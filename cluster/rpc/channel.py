@@ -32,7 +32,8 @@ OPTIONS = [
     ("grpc.max_receive_message_length", wire.MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", wire.MESSAGE_BYTES_MAX),
     ("grpc.initial_reconnect_backoff_ms", 100),  # a restarted node is found again within a second
-    # Despite its name, this is the connect timeout. It ends before a call's attempt does, so the error names the cause.
+    # Despite its name, this is the connect timeout. It is shorter than the timeout of one attempt of a call, so a
+    # failure to connect is reported as such, and not as an expired deadline.
     ("grpc.min_reconnect_backoff_ms", 4000),
     ("grpc.max_reconnect_backoff_ms", 1000),
     ("grpc.enable_http_proxy", 0),  # nodes are addressed directly
@@ -60,7 +61,7 @@ class _Credentials:
             raise Unavailable(f"cannot use the API credentials: {error}") from None
 
     def is_renewed(self) -> bool:
-        """Return whether the files have changed since the last call."""
+        """Return whether the files have changed since this method last read them."""
         before, self._contents = self._contents, () if self._access is None else self._access.contents()
         return before != self._contents
 

@@ -116,9 +116,9 @@ _TABLE = (
     OperatorCall("RunNow", "run_now", RunNowView, "tasks", is_list=True, attempt_s=SCAN_S, is_change=True),
 )
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in _TABLE}
-# The dataclasses that appear in requests.
+# The dataclasses that appear in requests, by the name of their message type.
 VALUES: Mapping[str, Any] = {"DeadFilter": DeadFilter, "Schedule": Schedule, "TaskFilter": TaskFilter}
-ARGUMENTS = {"filter": "chosen"}  # request fields whose parameter has another name
+ARGUMENTS = {"filter": "chosen"}  # request field -> parameter of the node's method, where the names differ
 
 
 def request_of(call: OperatorCall, fields: Mapping[str, Any]) -> Any:

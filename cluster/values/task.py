@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, fields
 from quorate.cluster.values.definition import about
 
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
-UNIQUE_LEAST_S = 0.001  # stands for `unique_for_s=0`, because 0 on the wire means the default
+UNIQUE_LEAST_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
 
 
 class TaskState(enum.Enum):
@@ -62,7 +62,8 @@ class NewTask:
         handler: The handler's name.
         arguments: The arguments, encoded by `quorate.executor.encode_arguments`.
         key: A reserved key, or 0 to get a new one.
-        unsure: Argument names that resemble options. The task is refused unless the handler has such parameters.
+        unsure: Keyword arguments whose names resemble task options, and so may be mistakes. The task is refused unless
+            the handler has parameters with these names.
         trace: The W3C `traceparent` of the submitting span, or empty.
         module: The module that defines the submitted function, or empty if the handler was given by name.
         metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192. Nodes of version 0.2.0 drop them.

@@ -237,8 +237,8 @@ def _run_json(view: RunView) -> Json:
 
 
 def _dead_json(view: DeadView) -> Json:
-    names = {"key": str(view.key), "retry_of": str(view.retry_of), "retried_as": str(view.retried_as)}
-    return {**asdict(view), **names, "arguments": arguments_text(view.arguments)}
+    keys = {"key": str(view.key), "retry_of": str(view.retry_of), "retried_as": str(view.retried_as)}
+    return {**asdict(view), **keys, "arguments": arguments_text(view.arguments)}
 
 
 def _unfinished_json(view: UnfinishedView) -> Json:

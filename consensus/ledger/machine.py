@@ -104,7 +104,10 @@ class LedgerMachine:
         return incarnation is not None and (seq in incarnation.answers or seq < incarnation.answered_below)
 
     def stored_answers(self, proposer: int) -> dict[int, list[Any]]:
-        """Return a proposer's stored answers by sequence number, to end its calls after a snapshot is installed."""
+        """Return a proposer's stored answers by sequence number.
+
+        A node that installs a snapshot never applies the entries in it, so it answers its pending calls from these.
+        """
         incarnation = self.sessions.incarnation_of(proposer)
         return (
             {} if incarnation is None else {seq: unpack_answers(packed) for seq, packed in incarnation.answers.items()}
@@ -157,6 +160,7 @@ class LedgerMachine:
         """Apply an entry's commands unless it is a repeat or is ignored. Return its answers, plain and packed."""
         incarnation = self.sessions.incarnation_of(entry.proposer)
         if incarnation is None:
+            # An unknown process is admitted only if this entry opens a session for it.
             incarnation = self.sessions.admit(entry.proposer, entry.seq, entry.commands)
         if incarnation is not None and entry.seq in incarnation.answers:
             packed = incarnation.answers[entry.seq]
@@ -200,6 +204,7 @@ class LedgerMachine:
 
 def _without_messages(answers: list[Any] | None, packed: bytes) -> bytes:
     """Return the answers for the hash, without the messages of refusals, which may differ between versions."""
+    # An answer is a dict only if it is a refusal.
     if answers is None or not any(isinstance(answer, dict) for answer in answers):
         return packed
     return bytes(msgpack.packb(["refused" if isinstance(answer, dict) else [answer] for answer in answers]))

@@ -1,10 +1,15 @@
-"""Keeps the Raft log durable: a node acknowledges nothing that it has not flushed (B1, I5).
+"""Stores Raft log entries on disk, and holds back their acknowledgments until they are stored.
 
-Entries are added to the *journal*, which stores the log. One flush covers all that arrived together, and only then are
-the pending acknowledgments sent. While the disk is full, the node does not acknowledge, vote or lead. It writes the
-pending entries once there is space again (B7). `Library` wraps pysyncobj, which holds the term and the role.
+The *journal* is the Raft log on disk. It can *write* entries, after which they survive a crash of the process, or
+*sync* them, after which they also survive a power failure.
 
-IDs such as B1 refer to docs/develop/consensus.md.
+The node adds entries and queues acknowledgments as messages arrive, and then calls `DurableLog.flush`. That stores all
+new entries together, and only then sends the acknowledgments. By default, it always syncs. With `--sync interval`, it
+syncs if a change is *urgent* or the interval has passed, and otherwise only writes.
+
+While the disk is full, the node does not acknowledge, vote or lead. It stores the pending entries once there is space.
+
+docs/develop/consensus.md lists these rules as B1, B7 and I5.
 """
 
 from __future__ import annotations
@@ -26,9 +31,9 @@ DISK_FULL_RETRY_S = 0.5
 
 
 def is_urgent(command: bytes) -> bool:
-    """Return whether an entry must be flushed immediately. `--sync interval` defers the others.
+    """Return whether an entry must be synced before it is acknowledged, even with `--sync interval`.
 
-    Most of the others record that a task was executed.
+    Most entries that are not urgent record that a task was executed.
     """
     return command[1:2] != b"\x00"  # `group_commit.py` sets the second byte
 
@@ -36,13 +41,15 @@ def is_urgent(command: bytes) -> bool:
 class DurableLog:
     """The journal, together with the acknowledgments that wait for its next flush.
 
-    If `sync_interval_s` is positive, entries that are not urgent may stay unflushed for that long.
+    If `sync_interval_s` is positive, entries that are not urgent may stay unsynced for that long. `library` wraps
+    pysyncobj, which holds this node's Raft term and role.
 
     Attributes:
-        groups: The membership changes in the log.
-        must_catch_up: Whether this node may have lost entries that it acknowledged, which restricts its vote.
+        groups: The history of the Raft group's membership, according to the entries in the log.
+        must_catch_up: Whether this node may have lost entries that it acknowledged, for example with its disk. While
+            this is set, the node votes only in unanimous elections. The flag is stored on disk.
         disk_full: The error message while the disk is full, otherwise `None`.
-        flush_count, flush_s: The number of flushes since the start, and their total duration.
+        flush_count, flush_s: The number of syncs since the start, and their total duration.
     """
 
     def __init__(
@@ -51,15 +58,16 @@ class DurableLog:
         self.journal, self.groups = storage.journal, groups
         self.must_catch_up = storage.must_catch_up
         self.disk_full: str | None = None
-        self.urgent = False  # whether an unflushed change must not wait for the sync interval
+        self.urgent = False  # whether the next `flush` must sync, regardless of the sync interval
         self._environment, self._library, self._sync_interval_s = environment, library, sync_interval_s
-        self._store_caught_up = storage.caught_up
-        self._must_store_caught_up = False  # whether `caught_up` was called and the disk does not say so yet
+        self._clear_must_catch_up_on_disk = storage.caught_up
+        self._is_catch_up_complete = False  # set by `caught_up`, until `flush` has cleared `must_catch_up`
         self._sync_at = self._disk_retry_at = 0.0
         self.flush_count, self.flush_s = 0, 0.0
         self._acks: list[tuple[str, dict[str, Any]]] = []
 
     def end(self) -> LogEnd:
+        """Return the term and index of the last entry."""
         _, index, term = self.journal[-1]
         return LogEnd(term, index)
 
@@ -79,7 +87,7 @@ class DurableLog:
         self.urgent = True
 
     def reset_to_snapshot(self, head: SnapshotHead) -> None:
-        """Replace the log with the last two entries of a snapshot."""
+        """Restart the log from a snapshot. It then contains only the last two entries that the snapshot covers."""
         self.journal.clear()
         self.journal.add(*head.before)
         self.journal.add(*head.last)
@@ -87,15 +95,15 @@ class DurableLog:
         self.urgent = True
 
     def caught_up(self) -> None:
-        """Clear `must_catch_up` after the next flush, because this node again has every entry that it acknowledged."""
-        self._must_store_caught_up = self.must_catch_up
+        """Note that this node again has every entry that it acknowledged. The next `flush` clears `must_catch_up`."""
+        self._is_catch_up_complete = self.must_catch_up
 
     def acknowledge(self, peer: str, answer: dict[str, Any]) -> None:
         """Send `answer` after the next flush, unless the term has changed by then."""
         self._acks.append((peer, answer))
 
     def flush(self) -> None:
-        """Write or sync the journal, then send the pending acknowledgments. Drop them if the disk is full."""
+        """Store the new entries, then send the pending acknowledgments. If the disk is full, drop those instead."""
         now = self._environment.clock()
         if self.disk_full is None or now >= self._disk_retry_at:
             try:
@@ -113,9 +121,9 @@ class DurableLog:
                     self._environment.links.send(peer, message)
 
     def _write_or_sync(self, now: float) -> None:
-        """Sync the journal if that is urgent or due, and otherwise only write it. Then store `caught_up`."""
-        if self._must_store_caught_up:
-            self.urgent = True
+        """Sync the journal if that is urgent or due, and otherwise only write it. Complete a catch-up."""
+        if self._is_catch_up_complete:
+            self.urgent = True  # the recovered entries must be synced before `must_catch_up` is cleared
         if self.journal.unsynced:
             if not self.urgent and now < self._sync_at:
                 self.journal.write()
@@ -125,9 +133,9 @@ class DurableLog:
                 self.flush_count += 1
                 self.flush_s = self.flush_s + self._environment.clock() - started_at
                 self.urgent, self._sync_at = False, now + self._sync_interval_s
-        if self._must_store_caught_up:
-            self._store_caught_up()
-            self._must_store_caught_up = self.must_catch_up = False
+        if self._is_catch_up_complete:
+            self._clear_must_catch_up_on_disk()
+            self._is_catch_up_complete = self.must_catch_up = False
 
     def suspend_writes(self, full: DiskFull, now: float) -> None:
         """Stop acknowledging writes because the disk is full. A leader also steps down."""

@@ -69,7 +69,10 @@ def create_segment(
 
 @dataclass(slots=True, kw_only=True)
 class RecoveredJournal:
-    """The journal as it is on disk. `end_bytes`, `header` and `sealed` belong to the last segment."""
+    """The journal as it is on disk. `end_bytes`, `header` and `sealed` belong to the last segment.
+
+    `sealed` says whether its last valid record is a *seal*, which is written after a flush to show that it completed.
+    """
 
     segments: list[Segment]
     entries: list[LogEntry]
@@ -80,7 +83,10 @@ class RecoveredJournal:
 
 
 def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> RecoveredJournal:
-    """Read, validate and repair the segments, without flushing them. Raise `DataDirectoryError` on corruption."""
+    """Read, validate and repair the segments, without flushing them. Raise `DataDirectoryError` on corruption.
+
+    `expected` is the content of the vote slots, which says which segments must exist.
+    """
     repairs: list[str] = []
     names = _names(disk)
     for number in sorted(names):

@@ -1,5 +1,7 @@
 """Stores immutable copies of plugins, so that the code of a loaded version never changes.
 
+A *plugin* is user code that declares handlers. `add` returns a `Source`, which tells workers what to import from where.
+
     <store>/thumbs-3f2a91c04b7e/code        the package, the module, or the contents of the zip file or wheel
                                /packages    its dependencies, installed by pip
            /wheels                          every wheel that pip has fetched, so later installs need no network
@@ -7,8 +9,6 @@
 The version is a hash of the contents. A plugin lists its dependencies in `requirements.txt` (in the package, or beside
 it in the zip file) or in the wheel's metadata. They take precedence over the node's packages, except for those that the
 worker has already imported, such as msgpack.
-
-A *plugin* is user code that declares handlers. `add` returns a `Source`, which tells workers what to import from where.
 """
 
 from __future__ import annotations
@@ -59,15 +59,15 @@ class PluginStore:
             raise PluginRefused(f"{plugin.name!r} is not a valid plugin name; use a valid Python module name")
         self._folder.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=".taking-", dir=self._folder) as temporary:
-            home = Path(temporary) / "home"
-            code = home / "code"
+            staging = Path(temporary) / "home"  # renamed into the store once it is complete
+            code = staging / "code"
             code.mkdir(parents=True)
             _copy(plugin, name, code)
             version = _digest(code)[:VERSION_CHARACTERS]
             stored = self._folder / f"{name}-{version}"
             if not stored.exists():
-                self._install_dependencies(plugin, name, home)
-                os.rename(home, stored)
+                self._install_dependencies(plugin, name, staging)
+                os.rename(staging, stored)
         os.utime(stored)  # marks it as the newest version, so that pruning keeps it
         self._prune_versions(name)
         paths = [str(path) for path in (stored / "packages", stored / "code") if path.exists()]
@@ -84,7 +84,7 @@ class PluginStore:
             shutil.rmtree(path, ignore_errors=True)
 
     def _install_dependencies(self, plugin: Path, name: str, home: Path) -> None:
-        """Install the plugin's dependencies, if it has any."""
+        """Install the plugin's dependencies, if it has any, into `home`, the directory of this version."""
         code = home / "code"
         listed = [path for path in (code / REQUIREMENTS, code / name / REQUIREMENTS) if path.exists()]
         requirements = [f"--requirement={path}" for path in listed] + _required(code)

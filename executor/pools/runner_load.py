@@ -1,10 +1,18 @@
 """The scheduler's record of the batches in each runner.
 
-A *runner* is a worker process or remote worker. The scheduler sends it tasks in batches, and numbers the tasks in
-ascending order as it does so. A *batch handler* is a handler that takes many tasks in one call.
+A *runner* is a worker process or remote worker. It has a number of *slots*, each of which runs one batch at a time. The
+scheduler sends it tasks in batches, and numbers the tasks in ascending order as it does so.
 
-A batch occupies one slot however many tasks it has, because they are either *brief* (a few milliseconds in total) or
-run in one call of a batch handler.
+A batch usually has one task. It can have several in two cases:
+
+- The batch is *brief*: its tasks are so fast that together they take a few milliseconds.
+- Its handler is a *batch handler*, which takes many tasks in one call.
+
+Separately, the scheduler classes tasks as *short* or *long* by their measured run time. Only short tasks can be brief.
+
+*Load* measures how much capacity the unfinished tasks take up. It is an integer, and `SLOT` is the load of a full slot.
+Each task of a short batch adds `task_load`, which can be a fraction of that. Any other batch, and any call of a batch
+handler, adds `SLOT`. `Backlog` keeps the totals.
 
 Tasks usually end in the order in which they were sent, and are then removed with a slice rather than a search.
 """
@@ -36,20 +44,23 @@ class Batch:
 
     Attributes:
         tasks: The tasks. One that has ended is replaced by `None`, unless the whole batch ended together.
-        queued_s: When its oldest task was queued.
-        sent_s: When it was sent.
-        estimate_s: The run time that has been charged to its handler so far, for fair scheduling.
-        is_unknown: Its handler has not been measured enough to rule out that it is long.
+        queued_s: When the oldest task was queued.
+        sent_s: When the batch was sent.
+        estimate_s: The run time that fair scheduling has so far charged to the handler for this batch.
+        is_long: The tasks were classed as long when they were sent, or have since turned out to be long.
+        is_unknown: The handler has not been measured enough to rule out that the tasks are long.
+        is_brief: The batch is expected to end within a few milliseconds, so another may be queued behind it.
         is_recalled: The runner has been asked to give back the tasks that have not started.
-        is_lent: Its task is waiting for other tasks, so its slot may be used meanwhile.
-        task_load: The share of a slot that each task counts for while the batch is short. `SLOT` is a whole slot.
-        load: What it currently adds to the load of its handler and lane in `Backlog.loads`.
-        pool_load: What it currently adds to the load of its pool of runners.
-        began_s: When it is assumed to have started: when it was sent, or when the batch ahead of it ended.
+        is_lent: The batch's task is waiting for other tasks, so its slot may be used meanwhile.
+        task_load: The load of one task, which applies unless the batch is long, unknown, lent or a single call.
+        load: The amount that the batch currently adds to the total loads of its handler and its lane.
+        pool_load: The amount that it adds to the total of its pool of runners: `load`, or 0 if the batch is long,
+            unknown or lent.
+        began_s: When the batch is assumed to have started: when it was sent, or when the batch ahead of it ended.
         left: Number of tasks that have not ended.
-        form: The type of runner at the time of sending. The queue's own may change.
-        lane: The class of its tasks (short or long, CPU-bound or I/O-bound) at the time of sending.
-        is_call: A batch handler runs all of its tasks in one call.
+        form: The type of runner (process, threads or event loop) that the queue used when the batch was sent.
+        lane: The class of the tasks (short or long, CPU-bound or I/O-bound) when the batch was sent.
+        is_call: A batch handler runs all of the tasks in one call.
     """
 
     first: int
@@ -92,9 +103,11 @@ class RunnerLoad:
 
     Attributes:
         number: The runner's ID.
-        slots: Number of batches that can run concurrently. If all are brief, as many again may be queued behind them.
+        slots: Number of batches that can run concurrently. If the runner has only brief batches, one more batch per
+            slot may be queued behind them.
         not_brief: Number of its batches that are not brief.
-        last_ended: The batch that ended last. Its handler is charged if the runner then dies.
+        last_ended: The batch that ended last. If the runner then dies unexpectedly, fair scheduling penalizes that
+            batch's handler.
         rss_start_bytes: Resident memory at its first heartbeat, from which growth is measured.
         done: Number of finished tasks for each handler that sets `recycle_after`.
     """
@@ -119,6 +132,7 @@ class RunnerLoad:
 
     @property
     def busy(self) -> int:
+        """The number of slots in use."""
         return min(len(self.batches), self.slots)
 
     def add(self, batch: Batch) -> None:
@@ -156,9 +170,10 @@ class RunnerLoad:
         return batch if offset < len(batch.tasks) and batch.tasks[offset] is not None else None
 
     def close(self, numbers: Sequence[int]) -> list[tuple[Batch | None, list[Task | None], bool]]:
-        """Remove tasks, and return them as `(batch, tasks, is_batch_over)` groups in the order of `numbers`.
+        """Mark the tasks with these numbers as ended, and return them in groups, in the order of `numbers`.
 
-        An unknown number yields `(None, [None], False)`. Threads finish in any order, so a batch may appear in several
+        Each group is `(batch, tasks, is_batch_over)`. A batch that is over stays listed until `remove` is called. An
+        unknown number yields `(None, [None], False)`. Threads finish in any order, so a batch may appear in several
         groups.
         """
         groups: list[tuple[Batch | None, list[Task | None], bool]] = []
@@ -171,7 +186,8 @@ class RunnerLoad:
                 index += 1
                 continue
             offset = number - batch.first
-            # Take as many numbers as could still belong to this batch if they are consecutive, and otherwise one.
+            # Usually the next numbers are consecutive, so one slice covers them, up to the end of the batch. If they
+            # are not, handle a single task.
             length = min(len(batch.tasks) - offset, count - index)
             if length > 1 and list(numbers[index : index + length]) != list(range(number, number + length)):
                 length = 1

@@ -68,8 +68,8 @@ def run_batch_here(tasks: Sequence[Task]) -> list[Outcome]:
     """Run tasks of a batch handler that is declared in this process in one call, and return their outcomes."""
     call, _ = _prepare(tasks[0])
     try:
-        calls = [call.batch_item(task.arguments, _context(task)) for task in tasks]
-        return _batch_ended(call, tasks, call_here(call, traced_batch(call, tasks), call.timeout_s, [calls], {}))
+        items = [call.batch_item(task.arguments, _context(task)) for task in tasks]
+        return _batch_ended(call, tasks, call_here(call, traced_batch(call, tasks), call.timeout_s, [items], {}))
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 
@@ -80,9 +80,9 @@ async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
     if not call.is_async:
         return await asyncio.to_thread(run_batch_here, tasks)
     try:
-        calls = [call.batch_item(task.arguments, _context(task)) for task in tasks]
+        items = [call.batch_item(task.arguments, _context(task)) for task in tasks]
         return _batch_ended(
-            call, tasks, await _await_with_timeout(call, traced_batch(call, tasks), call.timeout_s, [calls], {})
+            call, tasks, await _await_with_timeout(call, traced_batch(call, tasks), call.timeout_s, [items], {})
         )
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
@@ -104,7 +104,8 @@ def _batch_ended(call: HandlerCall, tasks: Sequence[Task], returned: object) -> 
 
 def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException) -> list[Outcome]:
     """Return the same failure for every task, because the batch handler raised `error`."""
-    failed = failed_call(call, error, TimeLimitExceeded if isinstance(error, TimeLimitExceeded) else None, len(tasks))
+    interrupt = TimeLimitExceeded if isinstance(error, TimeLimitExceeded) else None
+    failed = failed_call(call, error, interrupt, len(tasks))
     return [failed._replace(seq=task.seq, key=task.key) for task in tasks]
 
 

@@ -13,6 +13,7 @@ For the same reasons, it is the fork server that kills a worker whose memory exc
 
 When the node is gone, the fork server gives the workers a moment to exit and kills the rest. It then executes the
 node's *last will*, an optional command, but only if the kernel confirms that all workers and the node have exited.
+The node uses it to report its own death, so that other nodes can take over its tasks without waiting for its lease.
 
 A *lease* is the node's time-limited right to run the tasks that it has claimed. The node writes its expiry time to each
 worker's `SlotTable`, a block of shared memory in which the worker also lists its running tasks.
@@ -146,9 +147,9 @@ class ForkServer:
             return False
         request, fds = received
         match request:
-            case ["will", [*will], int(node)]:
-                # Only a child of the node can detect its exit, because `_node_fd` watches the parent.
-                self._last_will = [str(part) for part in will] if os.getppid() == node else []
+            case ["will", [*will], int(node_pid)]:
+                # `_node_fd` watches the parent process, so ignore the will unless that parent is the node.
+                self._last_will = [str(part) for part in will] if os.getppid() == node_pid else []
                 return True
             case ["memory", int(bytes_max)]:
                 self._memory_bytes_max = bytes_max

@@ -51,7 +51,7 @@ class ExceptionInfo(NamedTuple):
 
 
 class Hooks(Backoff, Protocol):
-    """The parts of a task that a run uses."""
+    """The parts of a Celery `Task` that a run uses: its function (`callee`), hooks and retry options."""
 
     app: Application
     priority: int | str | None
@@ -163,13 +163,13 @@ class _Attempt:
         # additional call (new arguments and `throw=False`) asks for a separate task instead.
         continuing = next((call.retry for call in reversed(retry_calls) if not call.is_additional), None)
         continuing = outcome if isinstance(outcome, Retry) else continuing
-        for other, is_additional in retry_calls:
+        for retry, is_additional in retry_calls:
             # An ordinary call with the same arguments as the continuing retry is a duplicate of it.
             is_repeated = (
-                continuing is not None and other.next_arguments == continuing.next_arguments and not is_additional
+                continuing is not None and retry.next_arguments == continuing.next_arguments and not is_additional
             )
-            if other is not continuing and not is_repeated:
-                submit_retry(self._task.app, self._request, other, self._task.priority)
+            if retry is not continuing and not is_repeated:
+                submit_retry(self._task.app, self._request, retry, self._task.priority)
         return continuing
 
     def _after_autoretry(self, error: BaseException) -> BaseException:

@@ -156,8 +156,8 @@ class TaskMethods(BlockingCalls):
         """List the tasks in the dead-letter queue that have not been retried or discarded.
 
         Args:
-            chosen: Which tasks to list; `DeadFilter()` selects all. Tasks selected by key or place are listed even if
-                they have been retried or discarded.
+            chosen: Which tasks to list; `DeadFilter()` selects all. Tasks selected by key or by place (partition and
+                offset in the dead-letter topic) are listed even if they have been retried or discarded.
             with_arguments: Include each task's encoded arguments.
 
         Yields:

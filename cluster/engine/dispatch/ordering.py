@@ -4,12 +4,18 @@ Tasks that a user submits with the same *order key* run one at a time, in submit
 IDs) is called an *order*, and is stored in a table of the *ledger*, the state that Raft replicates. Only the *head* of
 an order, its first unfinished task, may start. The ledger also records which keys are *executed*, meaning finished.
 
-A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. `Ordering.take` takes records from
-the index and keeps those that are not heads. They wait here, outside their queue, so they delay no other order. `poll`
-watches the head of each order. When the head is executed, the next task's record goes back to the front of its queue.
+A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. `Ordering.take` removes records
+from a queue of the index. It returns the heads for dispatch, and holds back all other records. Those wait here, outside
+their queue, so they delay no other order. Two periodic passes release them:
 
-A submit first adds its key to the order, and *confirms* it once Kafka has the record. An unconfirmed key may not start.
-If a record is here but its key stays unconfirmed, the submit may have died, so this module confirms the key itself.
+- The *poll* is frequent, and watches the head of each order. When the head is executed, the next task's record goes
+  back to the front of its queue.
+- The *review* runs about once a second over all waiting records. It drops those whose tasks were cancelled or have run
+  elsewhere.
+
+A submit first adds its key to the order, and *confirms* it once Kafka has the record. An unconfirmed key may not start,
+and the table stores it as a negative number. If a record is here but its key stays unconfirmed, the submit may have
+died, so the review confirms the key.
 
 A successor cannot overlap with its predecessor, even on a node that was suspended. Ordered tasks always run under a
 claim in the ledger, and a claimed task is recorded as executed only after every run of it has stopped.
@@ -35,10 +41,13 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
 POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
+# Each watched order lengthens the poll interval, and more so if the poll must read it from the table again.
 POLL_S_PER_ORDER = 2e-6
 POLL_S_PER_REREAD_ORDER = 5e-5
-REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5  # the interval between two passes over all waiting records
-CACHE_SHARE = 1 / 8  # of the index's cache budget; further values are read from Kafka when their turn comes
+REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5  # the review interval, and what each waiting record adds to it
+# The values of waiting records may use this fraction of the index's cache budget. Further values are dropped, and read
+# from Kafka again when their turn comes.
+CACHE_SHARE = 1 / 8
 
 
 class _BlockedRecord(NamedTuple):
@@ -53,26 +62,29 @@ class _BlockedRecord(NamedTuple):
 class Ordering:
     """The records that wait for their turn.
 
-    To the index, they are *taken*: unfinished, but not in a queue. Their number is bounded by the size limit of the
-    ledger's table. A record's *origin* is its queue and partition.
+    The index treats these records like dispatched ones: they are *taken*, which means unfinished but not in a queue.
+    Their number is bounded by the size limit of the ledger's table. A record's *origin* is its queue and partition.
+    Every `now` is a time on the monotonic clock.
 
     Attributes:
-        cached_bytes: The total size of their values.
+        cached_bytes: The total size of the waiting records' values.
     """
 
     def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
         self._index, self._ledger, self._table = index, ledger, table
-        self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}  # by offset, roughly oldest first
-        self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key
-        self._counts_by_order: Counter[int] = Counter()  # of waiting records
+        # The waiting records, by origin and then by offset, roughly oldest first.
+        self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}
+        self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key, each record's origin and offset
+        self._counts_by_order: Counter[int] = Counter()  # the number of waiting records of each order
         self._heads: dict[int, int] = {}  # by order, the key of its head; a poll checks whether that is executed
         # Orders for which that check is not enough, because they have no confirmed head or the head's own record waits
         # here. Each poll reads them from the table again.
         self._reread_orders: set[int] = set()
-        # The waiting records whose keys are unconfirmed: by order and key, since when they have waited.
+        # For each (order, key) that waits here and is unconfirmed, the time at which that was first noticed.
         self._unconfirmed: dict[tuple[int, int], float] = {}
-        # Times of the last change, the next poll and the next review.
-        self._changed_s = self._poll_s = self._review_s = 0.0
+        self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
+        self._next_poll_s = 0.0  # when the next poll is due
+        self._review_s = 0.0  # when the next review is due
         self.cached_bytes = 0
 
     def __len__(self) -> int:
@@ -80,7 +92,7 @@ class Ordering:
 
     @property
     def next_poll_s(self) -> float | None:
-        return self._poll_s if self._locations else None
+        return self._next_poll_s if self._locations else None
 
     def waiting_in(self, origin: RecordOrigin) -> tuple[int, int]:
         """Return how many records of one queue and partition wait here, and when the oldest was submitted."""
@@ -92,17 +104,17 @@ class Ordering:
         records = self._index.take(queue, count, bytes_max, now, wall_ms)
         if records is None or not queue.ordered:
             return records
-        records = self._hold_back_early(records, now)
+        records = self._hold_back_non_heads(records, now)
         if records.offsets or (more := self._index.take(queue, LOOKAHEAD, bytes_max, now, wall_ms)) is None:
             return records
         # All of the first batch had to wait. Look further ahead, and put back what exceeds `count`.
-        more = self._hold_back_early(more, now)
+        more = self._hold_back_non_heads(more, now)
         surplus = RecordGroup(queue, more.offsets[count:], more.keys[count:], more.values[count:])
         self._index.restore(more.origin, surplus, now)
         return more.only(range(min(count, len(more.offsets))))
 
     def remove(self, origin: RecordOrigin, offsets: Iterable[int]) -> dict[int, _BlockedRecord]:
-        """Forget those of these records that wait here, and return them by offset. They remain taken."""
+        """Forget those of these records that wait here, and return them by offset. The index is not told."""
         records = self._records.get(origin, {})
         removed = {offset: records.pop(offset) for offset in offsets if offset in records}
         if not records:
@@ -127,13 +139,13 @@ class Ordering:
     def hurry(self, now: float) -> None:
         """Poll soon, because an ordered task has just finished on this node."""
         self._changed_s = now
-        self._poll_s = min(self._poll_s, now + self._poll_cost_s())
+        self._next_poll_s = min(self._next_poll_s, now + self._poll_cost_s())
 
     def poll(self, now: float) -> list[Propose]:
-        """Return the records whose turn has come to the index, and complete those whose keys are executed."""
-        if now < self._poll_s or not self._locations:
+        """Run the poll and the review if they are due. Return the commands that the review wants sent to the ledger."""
+        if now < self._next_poll_s or not self._locations:
             return []
-        # Find the new heads of the orders whose head has been executed, and return their records to the index.
+        # Find the new heads of the orders whose head has been executed, and put their records back in their queues.
         advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
         heads = [self._refresh_head(order) for order in {*advanced, *self._reread_orders}]
         for origin, records in self._remove_keys(heads).items():
@@ -146,7 +158,7 @@ class Ordering:
             if rows:
                 self._index.restore(origin, RecordGroup(origin.queue, *zip(*rows, strict=True)), now)
         # Back off with the time since the last change, and poll less often the more orders there are.
-        self._poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
+        self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
         return self._review(now) if now >= self._review_s else []
 
     def _poll_cost_s(self) -> float:
@@ -159,18 +171,18 @@ class Ordering:
         keys = list(self._locations)
         for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(origin, list(records))
-        listed = cache(self._table.listed)  # it negates unconfirmed keys, so `in` finds only confirmed ones
+        keys_of = cache(self._table.listed)  # unconfirmed keys are negative, so `in` finds only confirmed ones
         self._unconfirmed = {
             (order, key): since_s
             for (order, key), since_s in self._unconfirmed.items()
-            if key in self._locations and key not in listed(order)
+            if key in self._locations and key not in keys_of(order)
         }
         overdue = [pair for pair, since_s in self._unconfirmed.items() if now - since_s >= REVIEW_S]
         return [Propose(confirm(overdue[:PAIRS_MAX]))] if overdue else []
 
-    def _hold_back_early(self, records: RawRecords, now: float) -> RawRecords:
-        """Keep the records that must wait, and return the others. Damaged records pass, to be dead-lettered."""
-        keys, positions = keys_or_zeros(records.keys), []
+    def _hold_back_non_heads(self, records: RawRecords, now: float) -> RawRecords:
+        """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering."""
+        keys, ready_positions = keys_or_zeros(records.keys), []
         head_and_keys = cache(self._head_and_keys)
         for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
             try:
@@ -179,15 +191,15 @@ class Ordering:
             except RecordError:
                 order = 0
             if not order or (head := head_and_keys(order)[0]) == key:
-                positions.append(at)
+                ready_positions.append(at)
                 continue
             self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
             self._start_watching(order, head)
-            _, listed = head_and_keys(order)
-            if key not in listed:  # the table lists an unconfirmed key negated, if at all
+            _, keys_of_order = head_and_keys(order)
+            if key not in keys_of_order:  # the key is unconfirmed (negative), or is not listed at all
                 self._unconfirmed.setdefault((order, key), now)
                 self.hurry(now)
-        return records.only(positions)
+        return records.only(ready_positions)
 
     def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:
         if self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes:

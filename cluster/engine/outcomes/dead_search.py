@@ -36,7 +36,8 @@ from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView
 HISTORY = "history"  # the envelope option that lists the attempts before the last one
 DEFAULT_PRIORITY = "normal"
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
-SETTLED_BEFORE = "settled"  # shown for a settled record until the scan reaches its settlement, which has the details
+# The text shown for a settled record until the scan reaches its settlement, which has the details.
+SETTLED_PLACEHOLDER = "settled"
 # The options that failed attempts have added to a task's envelope, the content of its Kafka record.
 ATTEMPT_OPTIONS = (HISTORY, "traceback", "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
 OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ASKED, EXPIRES, RETRY_OF)  # not copied from a dead task to its retry
@@ -59,7 +60,8 @@ class DeadSearch:
         query: The filters that a record must pass.
         outcome_of: Returns the ledger's outcome for a key, or "".
         is_settled: Returns whether a key or place is already known to be settled, before the scan finds its settlement.
-        submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them.
+        submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them. A bulk
+            retry passes its start time, so that it does not pick up its own retries if they fail again.
         found: The matches so far, by key, or by place if they have no key.
     """
 
@@ -120,7 +122,7 @@ class DeadSearch:
         if identity in self.found:
             return
         view = replace(
-            _view(key, record, dead, envelope), outcome=outcome, settled=SETTLED_BEFORE if is_settled else ""
+            _view(key, record, dead, envelope), outcome=outcome, settled=SETTLED_PLACEHOLDER if is_settled else ""
         )
         priority = dead.topic.rpartition(".")[2]
         self.found[identity] = FoundDead(
@@ -136,7 +138,7 @@ def task_key_of(key: bytes, dead: DeadRecord) -> int:
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     """Return the envelope of a new task that retries the dead task `key`."""
     options = {name: value for name, value in envelope.options.items() if name not in OPTIONS_NOT_RETRIED}
-    # A rename of the handler overwrites the delivery guarantee, and saves the submitted one, if any, as `ASKED`.
+    # If renaming the handler has overwritten the delivery guarantee, restore the submit's own, which is in `ASKED`.
     if ASKED in envelope.options:
         options = {name: value for name, value in options.items() if name != GUARANTEE}
         options |= {GUARANTEE: envelope.options[ASKED]} if envelope.options[ASKED] else {}

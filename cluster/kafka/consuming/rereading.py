@@ -86,7 +86,8 @@ class RangeReader:
                 ahead.popleft()
                 if error.code() != KafkaError._PARTITION_EOF:
                     self._skip_deleted(partition, error, deadline)
-                elif not is_continued:  # otherwise the log may have grown since it was read ahead
+                elif not is_continued:
+                    # This is the end of the log. In a continued fetch, the marker may be outdated, so it is ignored.
                     return
             elif (offset := ahead[0].offset() or 0) >= stop:
                 self.position = stop
@@ -121,7 +122,7 @@ class RangeReader:
 
 
 class Rereader:
-    """Answers `Reread` requests in order, in a thread that, like its consumer, exists only while requests arrive."""
+    """Answers `Reread` requests in order. Its thread and its consumer are created on demand, and end when idle."""
 
     def __init__(
         self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Callable[[BaseException], None]
@@ -129,7 +130,7 @@ class Rereader:
         self._kafka, self._group, self._inbox = kafka, group, inbox
         self._requests: queue.SimpleQueue[tuple[Reread, float] | None] = queue.SimpleQueue()
         self._reader: RangeReader | None = None
-        self._is_stale = False
+        self._is_read_ahead_stale = False
         self.read_bytes = 0
         self.thread = OnDemandThread("log-rereader", self._run, failed)
 
@@ -143,7 +144,7 @@ class Rereader:
 
     def drop_read_ahead(self) -> None:
         """Do not answer further requests from records that were fetched before a truncation. Any thread."""
-        self._is_stale = True
+        self._is_read_ahead_stale = True
 
     def wake(self) -> None:
         """Interrupt the thread's wait for a request, so that it notices a stop."""
@@ -160,11 +161,11 @@ class Rereader:
     def _next_request(self) -> tuple[Reread, float] | None:
         """Return the next request and its deadline, or None. When idle, stop fetching, then close the consumer."""
         if self._reader is not None:
-            for idle_s, give_up in ((UNASSIGN_AFTER_S, self._reader.release), (CLOSE_AFTER_S, self._close)):
+            for idle_s, free_resources in ((UNASSIGN_AFTER_S, self._reader.release), (CLOSE_AFTER_S, self._close)):
                 try:
                     return self._requests.get(timeout=idle_s)
                 except queue.Empty:
-                    give_up()
+                    free_resources()
             return None
         return self._requests.get_nowait()
 
@@ -177,8 +178,8 @@ class Rereader:
         try:
             reader = self._reader or RangeReader(assigned_consumer(self._kafka, self._group, RANGE_PROPERTIES))
             self._reader = reader
-            if self._is_stale:
-                self._is_stale = False
+            if self._is_read_ahead_stale:
+                self._is_read_ahead_stale = False
                 reader.release()
             for record in reader.read((request.topic, request.partition), request.first, request.stop, deadline):
                 records.append(record)

@@ -1,9 +1,17 @@
 """Checks whether a newly assigned partition was truncated since its offset was committed.
 
-A committed offset carries the leader epoch of the record before it. The client library compares that epoch with the log
-only after an explicit seek, and then rewinds to the truncation point. If the first record that is read has the
-committed epoch, nothing is missing; otherwise this module seeks. If the log has grown back to exactly the committed
-offset, its next record reveals the truncation.
+Kafka can lose the end of a partition and then write new records at the same offsets. A consumer that resumes at an
+offset committed before the truncation would skip those new records.
+
+A committed offset carries the leader epoch of the record before it, so a truncation can be detected. The client library
+does that, and rewinds to the truncation point, but only after an explicit seek. This module therefore looks at the
+first record that is read from each newly assigned partition:
+
+- If the record has the committed epoch, nothing was truncated.
+- Otherwise the partition has had a new leader, and may have been truncated. The module seeks to the committed offset,
+  which makes the library check, and drops the records that were already read. They are fetched again.
+
+A partition that has no record at or after the committed offset is checked when its next record arrives.
 """
 
 from __future__ import annotations
@@ -15,7 +23,7 @@ from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.writing.producer import record_position
 
-ASK_S = 2.0
+ASK_S = 2.0  # timeout of the request for the committed offsets
 PartitionRef = tuple[str, int]  # topic, partition
 
 _log = logging.getLogger(__name__)
@@ -39,7 +47,10 @@ class ResumeCheck:
         self.unchecked -= {(part.topic, part.partition) for part in parts}
 
     def validated(self, messages: Sequence[Message]) -> Sequence[Message]:
-        """Return `messages` without those of partitions that were rewound, for validation or after a failed request."""
+        """Check the new partitions that appear in `messages`, and return the messages that are safe to process.
+
+        If the check has to seek in a partition, that partition's messages are left out and will be fetched again.
+        """
         if not self.unchecked:
             return messages
         firsts: dict[PartitionRef, Message] = {}
@@ -60,7 +71,7 @@ class ResumeCheck:
                 [TopicPartition(*partition_ref) for partition_ref in firsts], timeout=ASK_S
             )
         except KafkaException as error:
-            # Read the first records again, so that the check is repeated.
+            # The partitions stay unchecked. Seek back to their first records, so that the next read repeats the check.
             _log.warning("committed_places_unknown why=%s", error)
             return {
                 partition_ref
@@ -70,12 +81,14 @@ class ResumeCheck:
         for part in committed:
             partition_ref = part.topic, part.partition
             self.unchecked.discard(partition_ref)
-            epoch, first_epoch = part.leader_epoch, firsts[partition_ref].leader_epoch()
-            if part.offset > 0 and epoch is not None and epoch >= 0 and first_epoch != epoch and self._seek(part):
+            committed_epoch, first_epoch = part.leader_epoch, firsts[partition_ref].leader_epoch()
+            is_epoch_known = part.offset > 0 and committed_epoch is not None and committed_epoch >= 0
+            if is_epoch_known and first_epoch != committed_epoch and self._seek(part):
                 rewound.add(partition_ref)
         return rewound
 
     def _seek(self, part: TopicPartition) -> bool:
+        """Seek to the offset in `part`, and return whether that succeeded."""
         try:
             self._consumer.seek(part)
         except KafkaException as error:  # the partition is no longer assigned

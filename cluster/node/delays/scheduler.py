@@ -47,8 +47,8 @@ log = logging.getLogger(__name__)
 class Scheduler:
     """The `schedules` thread.
 
-    `node` is this node's peer address. The table sets `has_changed`. `producer` must use `acks=all`. `failed` is called
-    with the exception if the thread dies.
+    `node` is this node's peer address. `has_changed` is set whenever `table` changes. `submits` reserves keys and
+    encodes tasks. `producer` must use `acks=all`. `failed` is called with the exception if the thread dies.
     """
 
     def __init__(
@@ -69,7 +69,8 @@ class Scheduler:
         self._backoffs: dict[str, tuple[float, str]] = {}  # name -> not before (monotonic), and why
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
         self._thread = OnDemandThread("schedules", self._run, failed)
-        self.start, self._is_needed = self._thread.start, False
+        self.start = self._thread.start
+        self._is_needed = False  # becomes true once there is a schedule, and stays true
 
     def start_if_needed(self) -> None:
         """Start the thread when the cluster gets its first schedule. Call this periodically."""
@@ -136,11 +137,11 @@ class Scheduler:
                 break
         new_keys = iter(self._submits.draw(count, TIMEOUT_S))
         proposals: list[tuple[str, Decision, Future[Any]]] = []
-        for state, one in decided:
-            firings = [Firing(time_ms, next(new_keys)) for time_ms in one.times]
-            command = fire(state, one.through_ms, firings, one.skipped)
+        for state, decision in decided:
+            firings = [Firing(time_ms, next(new_keys)) for time_ms in decision.times]
+            command = fire(state, decision.through_ms, firings, decision.skipped)
             future = self._keys.command_future(command, timeout_s=TIMEOUT_S)
-            proposals.append((state.schedule.name, one, future))
+            proposals.append((state.schedule.name, decision, future))
         are_accepted = [self._is_accepted(*proposal) for proposal in proposals]
         if not all(are_accepted):
             self._thread.stopping.wait(POLL_S)  # let the local table catch up

@@ -1,8 +1,8 @@
 """Makes sure that the Kafka topics belong to this cluster before the node reads or changes them.
 
-Each cluster has a random *identity* in its *ledger*, the state that Raft replicates (`KeyService`). It writes that
-identity and the addresses of its nodes to the owner topic, as the *owner record*. Its running nodes also send a
-heartbeat through Kafka.
+Each cluster has a random *identity*, which is stored in its *ledger*, the state that Raft replicates (`KeyService`).
+The cluster writes that identity and the addresses of its nodes to a Kafka topic, the *owner topic*, as the *owner
+record*. Its running nodes also send a heartbeat through Kafka, which shows other clusters that the topics are in use.
 
 If a starting node finds another identity in the owner record, `engine/members/takeover.py` tells two cases apart:
 
@@ -10,9 +10,10 @@ If a starting node finds another identity in the owner record, `engine/members/t
 - This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
   and only then writes a new owner record, so an interrupted takeover starts again.
 
-The identity is stored in one of the ledger's *bindings*, which otherwise serve to deduplicate submits. A binding ties a
-string to a *key* (a task's integer ID) until an expiry time, and the first one wins. The identity is the expiry time of
-the binding `IDENTITY`: a random number so large that the binding never expires.
+The ledger has no field for the identity, so this module stores it in a *binding*. Bindings normally deduplicate
+submits: `bind` ties a string to a *key* (a task's integer ID) until an expiry time, and `confirm` completes the
+binding. The first `bind` of a string wins, so all nodes agree. The identity is the expiry time that is bound to the
+string `IDENTITY`: a random number so large that the binding never expires. In the code, `cluster` is an identity.
 """
 
 from __future__ import annotations
@@ -54,7 +55,10 @@ _log = logging.getLogger(__name__)
 
 
 def host_of(addresses: Collection[str]) -> str:
-    """Return the name of this machine if the addresses are loopback addresses, which every machine has, else ""."""
+    """Return this machine's name if any of the addresses is a loopback address, and otherwise "".
+
+    Loopback addresses are the same on every machine, so they identify a node only together with the host name.
+    """
     return socket.gethostname() if any(map(is_loopback, addresses)) else ""
 
 
@@ -67,18 +71,22 @@ def has_issued_keys(high_water: int) -> bool:
 
 
 class TopicsOwner:
-    """Establishes the ownership of the topics, after which `update` keeps addresses and partition count current.
+    """Establishes in a thread that this cluster owns the topics, and then starts the heartbeat.
 
+    Afterward, `update` keeps the owner record and the task topic's partition count in line with the cluster's nodes.
     The heartbeat continues after `stop()`. Call `leave()` to end it when the node runs no more tasks.
 
     Args:
-        on_confirmed: Called once the topics are known to be this cluster's. After a restart, that needs no quorum.
-        on_readable: Called next, when the local ledger has caught up and the node may read tasks. Keys below its
+        on_confirmed: Called first, once the topics are known to be this cluster's. A restarted node already has the
+            identity on disk, so it gets this far without a quorum.
+        on_readable: Called second, when the local ledger has caught up and the node may read tasks. Keys below its
             argument were issued by a ledger that was lost.
 
     Attributes:
-        is_confirmed: Set after both calls. The node may then issue new keys.
+        is_confirmed: Set last, after both callbacks have returned. The node may then issue new keys.
+        is_rebuilding: Whether a takeover is rebuilding the ledger.
         loss: What was lost in the last takeover, if there was one.
+        monitor: The heartbeat's Kafka client, which other threads may use for short requests.
     """
 
     def __init__(
@@ -93,13 +101,13 @@ class TopicsOwner:
         failed: Callable[[BaseException], None],
     ) -> None:
         self._settings, self._keys, self._producer = settings, keys, producer
-        self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)
+        self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)  # reads the owner record
         self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, keys, orders)
         self._on_confirmed, self._on_readable = on_confirmed, on_readable
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
-        self._recorded_nodes: list[str] = []  # as this node last saw them while it was the leader
+        self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
         self.is_confirmed = threading.Event()
-        self._may_take_over = False  # set once the ledger is known to be new, or not the recorded owner
+        self._may_need_takeover = False  # whether the owner record was missing or had another identity
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
@@ -133,12 +141,14 @@ class TopicsOwner:
     def await_takeover(self, timeout_s: float) -> None:
         """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
 
-        Call this before adding a voter. A restored cluster is allowed to take over because its voters are listed in
-        the old owner record. A new voter is not listed there, so adding it too early would prevent the takeover.
+        Call this before adding a voter. A cluster that has lost its ledger is recognized, and allowed to take over, by
+        the fact that all its voters are listed in the old owner record. A new voter is not listed there, so adding it
+        too early would prevent the takeover.
 
-        A cluster that keeps its identity does not wait, so its voters can change while Kafka is down.
+        If the cluster has an identity and has seen no conflicting or missing owner record, this returns immediately,
+        so that voters can be changed while Kafka is down.
         """
-        may_be_pending = not self._local_identity() or self._may_take_over
+        may_be_pending = not self._local_identity() or self._may_need_takeover
         if may_be_pending and not self.is_confirmed.wait(timeout_s):
             raise Unavailable("this cluster does not own its Kafka topics yet: try again when the node is ready")
 
@@ -163,11 +173,12 @@ class TopicsOwner:
         try:
             owner = self._owner_topic.read()
         except SettingsError as error:
+            # Kafka refuses access to the owner topic. Run without the check, and send heartbeats via the task topic.
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._owner_topic.topic, error)
             self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
         cluster = self._local_identity()
-        self._may_take_over = owner is None or owner.cluster != cluster
+        self._may_need_takeover = owner is None or owner.cluster != cluster
         cluster = cluster or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
@@ -178,7 +189,9 @@ class TopicsOwner:
             owner = self._owner_topic.read()
         if owner is None or owner.cluster != cluster:
             return False
-        self.loss, self._heartbeat.offset = owner.loss, owner.offset + 1
+        self.loss = owner.loss
+        # Heartbeats are offset commits on the owner topic. Committing its end keeps monitoring from showing a lag.
+        self._heartbeat.offset = owner.offset + 1
         return True
 
     def _local_identity(self) -> str:
@@ -198,17 +211,19 @@ class TopicsOwner:
     def _has_foreign_tasks(self) -> bool:
         """Return whether topics without an owner record were used with another ledger.
 
-        They may also be this cluster's own, from before its upgrade from version 0.1.
+        Used topics are not always foreign: version 0.1 wrote no owner record, so they may be this cluster's own.
         """
         if not self._owner_topic.were_used():
             return False
+        # With `--take-over-topics unowned`, the operator says that they are foreign. The tests below could not tell
+        # after an interrupted takeover, because that has already copied keys into this ledger.
         if self._settings.take_over_topics == UNOWNED:
-            return True  # also after an interrupted takeover, which has already reserved and marked keys
+            return True
         self._keys.barrier()
         if self._keys.statistics().executed_count:
-            return False
+            return False  # this ledger has finished tasks, so the topics are taken to be its own
         if not has_issued_keys(self._keys.high_water()):
-            return True
+            return True  # this ledger has never had a task
         # A key in Kafka that this ledger has never issued must come from another one.
         newest = self._rebuild.newest_key()
         self._keys.barrier()
@@ -217,13 +232,13 @@ class TopicsOwner:
     def _take_over(self, cluster: str, owner: Owner | None) -> None:
         """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
         settings, members = self._settings, self._keys.members()
-        why = why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
-        if not why and self._owner_topic.is_in_use(RUNNING_S):
-            why = owner_is_running(settings.prefix, owner)
+        refusal = why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+        if not refusal and self._owner_topic.is_in_use(RUNNING_S):
+            refusal = owner_is_running(settings.prefix, owner)
         if self._owner_topic.read() != owner:
-            return
-        if why:
-            raise ForeignTopics(why)
+            return  # another node has written an owner record meanwhile, which the caller will examine
+        if refusal:
+            raise ForeignTopics(refusal)
         _log.warning(
             "topics_taken_over topic=%s from=%s: this cluster has a new ledger and is rebuilding it from Kafka; "
             "`quorate status` lists what is lost",
@@ -268,9 +283,10 @@ class TopicsOwner:
     def _write_owner(
         self, cluster: str, node: str, at_ms: int, previous: Owner | None, loss: LedgerLoss | None = None
     ) -> None:
-        """Append an owner record. Only reading the topic again shows whether it counts.
+        """Append an owner record that replaces `previous`. Read the topic again to learn whether it took effect.
 
-        A record names the offset of its predecessor, and counts only if no other record did so first.
+        This is a compare-and-set: the record names the offset of `previous`, and is ignored if another record has
+        replaced that one first.
         """
         offset, host = NOBODY if previous is None else previous.offset, host_of(self._keys.members())
         record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)

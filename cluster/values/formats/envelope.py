@@ -39,7 +39,7 @@ RETRY_OF = "retry_of"  # the key of the dead task that this task retries
 CLAIMED = "claimed"  # the task may have started elsewhere, so a node must get exclusive rights to run it
 EXPIRES = "expires_ms"  # the wall-clock time from which no run may start
 GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differs from the handler's
-# When a handler is renamed and its task keeps the old guarantee, `ASKED` has the one that the submit requested, or "".
+# Renaming a handler can overwrite `GUARANTEE` in its tasks. `ASKED` then keeps the original value, or "" if none.
 ASKED = "asked"
 TENANT = "tenant"  # the digest of the tenant ID, unless a header before the envelope has it (`log_record.py`)
 ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
@@ -132,7 +132,10 @@ class Columns(NamedTuple):
 
 
 def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
-    """Encode a task. Raises `RecordError` if it exceeds `RECORD_BYTES_MAX + more_bytes` or its kind is too long."""
+    """Encode a task. Raises `RecordError` if it exceeds `RECORD_BYTES_MAX + more_bytes` or its kind is too long.
+
+    `more_bytes` leaves space for the options that a node adds to an accepted task, such as its retry history.
+    """
     arguments, zones = split_zones(envelope.arguments)
     fields = (envelope.handler, envelope.kind, arguments, envelope.after, envelope.submitted_ms)
     options = {**envelope.options, ZONES: zones} if zones else dict(envelope.options)
