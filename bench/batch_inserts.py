@@ -24,8 +24,8 @@ from quorate.cluster.local.free_ports import free_ports
 from tests.integration.checks.postgres_server import PostgresMissing, PostgresServer, binaries
 
 UNITS = {"rows_per_s_unbatched": "1/s", "rows_per_s_batched": "1/s", "ratio_to_unbatched": "x", "rows_per_batch": ""}
-WITHIN_S = 900.0
-NOTE = "x" * 50
+WITHIN_S = 900.0  # timeout for all tasks of one measurement
+NOTE = "x" * 50  # the text in each row
 
 Values = defaultdict[str, list[float]]
 

@@ -87,9 +87,9 @@ def cost_of_task(
     """Measure the cluster while idle and then under `rate` submits per second, and return the difference per task."""
     processes = with_children([int(node["pid"]) for node in running.nodes])
     span_s = seconds + MARKED_WITHIN_S
-    before = ResourceUsage.now(processes)
+    at_start = ResourceUsage.now(processes)
     time.sleep(span_s)
-    idle = ResourceUsage.now(processes)
+    after_idle = ResourceUsage.now(processes)
     began = time.monotonic()
     client = running.client
     sent = open_loop(lambda _due: client.submit(handler, *arguments), per_s=rate, seconds=seconds, threads=THREADS)
@@ -98,20 +98,21 @@ def cost_of_task(
     time.sleep(MARKED_WITHIN_S)
     # The loaded period can be longer than the idle one, so the idle use is scaled to the same length.
     idle_scale = (time.monotonic() - began) / span_s
-    after = ResourceUsage.now(processes)
+    after_load = ResourceUsage.now(processes)
 
     def per_task(field: str) -> dict[Thread, float]:
         """Return each thread's increase in a counter under load, minus its idle increase, per task."""
-        at_start, after_idle, after_load = (getattr(each, field) for each in (before, idle, after))
+        start_counts, idle_counts, load_counts = (getattr(usage, field) for usage in (at_start, after_idle, after_load))
         costs = {}
-        for thread, total in after_load.items():
-            idle_use = after_idle.get(thread, 0) - at_start.get(thread, 0)
-            loaded_use = total - after_idle.get(thread, 0)
+        for thread, total in load_counts.items():
+            idle_use = idle_counts.get(thread, 0) - start_counts.get(thread, 0)
+            loaded_use = total - idle_counts.get(thread, 0)
             costs[thread] = (loaded_use - idle_use * idle_scale) / sent.count
         return costs
 
     cpu_us = {thread: ns / 1e3 for thread, ns in per_task("cpu_ns").items()}
-    written = after.written_bytes - idle.written_bytes - (idle.written_bytes - before.written_bytes) * idle_scale
+    idle_written = after_idle.written_bytes - at_start.written_bytes
+    written = after_load.written_bytes - after_idle.written_bytes - idle_written * idle_scale
     return Cost(
         cpu_us=sum(cpu_us.values()),
         written_bytes=written / sent.count,

@@ -40,7 +40,7 @@ def _nothing() -> None:
 
 
 def executor_tasks_per_s(count: int) -> float:
-    """Measure a warmed-up executor. It adds a worker for short tasks, so it has as many processes as the pool."""
+    """Measure a warmed-up executor. It starts one extra worker for short tasks, so it has `WORKERS` in total."""
     with standalone_executor(Lane.CPU_SHORT, NOOP, workers=WORKERS - 1) as started:
         started.tasks_per_s(WARM_TASKS)
         return started.tasks_per_s(count)
@@ -107,6 +107,7 @@ def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]
     }
     best = max(rates, key=lambda name: statistics.median(rates[name] or [0.0]))
     celery = "celery_acks_late"
+    # The arguments of `figure` are one value per round, the unit, and optionally the target.
     figures = {
         "tasks_per_s": figure([result.one_node.tasks_per_s for result in rounds], "1/s", 80_000),
         "ratio_to_ceiling_tuned": figure([result.one_node.tasks_per_s / result.ceiling for result in rounds], "", 0.4),

@@ -44,7 +44,9 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
 
     Args:
         alias: The backend's name in `TASKS`.
-        params: Its entry in `TASKS`. The `OPTIONS` are `API`, `ENQUEUE`, `DATABASE` and `HANDLER_OPTIONS`.
+        params: Its entry in `TASKS`. The `OPTIONS` are `API` (the nodes' addresses), `ENQUEUE` (`immediately`,
+            `on-commit` or `outbox`), `DATABASE` (the alias of the database whose transaction the last two follow) and
+            `HANDLER_OPTIONS` (the options with which tasks are declared as handlers).
 
     Raises:
         ImproperlyConfigured: An option is unknown, or `ENQUEUE` is invalid.

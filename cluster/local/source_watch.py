@@ -43,7 +43,7 @@ class SourceWatch:
     def wait(self, is_wanted: Callable[[], bool]) -> list[str]:
         """Return the files that were saved, added or deleted since the last call, once they have stopped changing.
 
-        Returns an empty list as soon as `is_wanted` returns false.
+        Returns an empty list as soon as `is_wanted()` returns false, which is how the caller ends the wait.
         """
         last, scan_s = self._reported, 0.0
         while is_wanted():

@@ -8,7 +8,7 @@ A task's delay and expiry are stored as wall-clock times. They therefore count f
 late the relay runs.
 
 The column `try_ms` is the earliest time at which a relay may submit the row. 0 means immediately, and NULL means that
-the relay has given up. The index on `try_ms` keeps such rows from slowing down the others.
+the relay has given up. The index on `try_ms` keeps abandoned and postponed rows from slowing down the others.
 
 Tasks that share an *order key* must be submitted in the order in which they were written. Row IDs sort in that order.
 """
@@ -48,7 +48,7 @@ ORDER_KEY_PATTERN = '%"order_key":%'  # for `select_with_order_key`: matches opt
 # `expires_ms`. Every other option is stored only if it differs from its default.
 _TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
 _OPTION_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIME_OPTIONS}
-# The other fields of `NewTask` that are stored in `options`.
+# The other fields of `NewTask` that are stored in `options`. `unsure` lists argument names that resemble options.
 _OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata"}
 _TABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 

@@ -194,7 +194,7 @@ ACTIONS: Mapping[str, Callable[[AsyncClient, Parameters, str], Messages]] = {
 
 
 def parameters_for_log(params: Parameters) -> str:
-    """Return the action's parameters, shortened for the log."""
+    """Return the action's parameters, shortened for the log, without `act`, which is the action's name."""
     return json.dumps({name: value for name, value in params.items() if name != "act"}, ensure_ascii=True)[:500]
 
 

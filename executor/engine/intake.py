@@ -1,13 +1,15 @@
-"""The bounded, ordered inbox through which other threads pass tasks and commands to the owner thread.
+"""The inbox through which other threads pass tasks and commands, in order, to the executor's main loop.
 
-The owner thread runs the executor's main loop, and an eventfd wakes it. The task limit covers the whole executor, not
-only this inbox.
+That loop runs on the *owner thread*, which an eventfd wakes. Other threads *offer* tasks and *post* commands. A task is
+*held* from its offer until its outcome is reported, and the executor holds at most `HELD_TASKS_MAX` tasks.
 
-The intake also answers backpressure queries without waiting for that thread. A lane's *room*, the number of tasks that
-it still wants, is the owner thread's latest figure minus all tasks offered since, so it is never overstated.
+The intake also tells callers how many more tasks to offer, without waiting for the owner thread:
 
-A *lane* is a queue for tasks of similar cost. `capacity` answers the same question per handler, from the owner thread's
-latest `Snapshot` of the scheduler. An offer is *unaccounted* until the published figures include it.
+- `room` answers for a *lane*, a queue for tasks of similar cost.
+- `capacity` answers for each handler, from a `Snapshot` of the scheduler.
+
+The owner thread publishes the figures for both by calling `account`. Tasks that have been offered, but are not included
+in those figures yet, are *unaccounted*. Both methods subtract them, so that the answer is never too high.
 """
 
 from __future__ import annotations
@@ -30,8 +32,9 @@ from quorate.executor.task import Lane, Task
 
 HELD_TASKS_MAX = 20_000
 COMMANDS_MAX = 10_000
-ANSWER_S = 10.0  # one turn of the owner thread takes milliseconds
-WAIT_SLICES = 20  # the timeout is split into this many waits, so that a suspended machine uses up only one
+ANSWER_S = 10.0  # how long `call` waits for the owner thread, which normally answers within milliseconds
+# `ANSWER_S` is split into this many waits. If the machine is suspended, that uses up only one wait, not the timeout.
+WAIT_SLICES = 20
 
 _HANDLER_KIND = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind")))
 _CLOSED = Snapshot()  # an empty snapshot, which admits no tasks
@@ -45,7 +48,7 @@ class CheckRequests(tuple[Task, ...]):
 
 
 class Intake:
-    """The owner thread's inbox. `held` counts accepted tasks whose outcomes have not been reported yet."""
+    """The owner thread's inbox. `held` counts the held tasks in the whole executor, not only those in this inbox."""
 
     def __init__(self) -> None:
         self.fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
@@ -101,7 +104,7 @@ class Intake:
         self.held += len(tasks)
         self._unaccounted += len(tasks)
         counts = [(_HANDLER_KIND(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_HANDLER_KIND, tasks)).items())
-        if isinstance(tasks, CheckRequests):
+        if isinstance(tasks, CheckRequests):  # a check is scheduled like a handler, under a name of its own
             counts = [((check_name(handler), kind), count) for (handler, kind), count in counts]
         self._offers.append((len(tasks), counts))
         # Copy the list, because the caller may reuse it.
@@ -117,7 +120,10 @@ class Intake:
         return {lane: self.room(lane) for lane in Lane}
 
     def capacity(self, find: Callable[[str, str], Profile]) -> Capacity:
-        """Combine the latest snapshot with the tasks that were offered after it was taken."""
+        """Return how many more tasks each handler wants, according to the latest snapshot and the offers since.
+
+        `find(handler, kind)` returns how such tasks are scheduled. A *kind* is a named subset of a handler's tasks.
+        """
         with self._changed:
             offered = [each for _, counts in self._offers for each in counts]
             return Capacity(self._snapshot if self.is_open else _CLOSED, find, offered, HELD_TASKS_MAX - self.held)
@@ -181,7 +187,11 @@ class Intake:
             return inbox
 
     def account(self, rooms: Mapping[Lane, int], *, accepted: int, ended: int, snapshot: Snapshot = _CLOSED) -> None:
-        """Publish rooms and a snapshot that include `accepted` more tasks. `ended` tasks are no longer held."""
+        """Publish new figures for `room` and `capacity`.
+
+        Since the last call, the owner thread has taken `accepted` tasks from the inbox, which the new figures include,
+        and `ended` tasks have finished.
+        """
         with self._changed:
             self._rooms, self._snapshot = rooms, snapshot
             self._unaccounted -= accepted

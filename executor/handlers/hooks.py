@@ -1,4 +1,4 @@
-"""Hooks that run in a worker process: when it starts, when it stops, and after a failed run."""
+"""Hooks that run in a worker process: after it loads its modules, when it starts or stops, and after a failed run."""
 
 from __future__ import annotations
 

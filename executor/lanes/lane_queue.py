@@ -1,15 +1,21 @@
-"""Chooses the next handler queue within one lane.
+"""Chooses the queue from which a lane takes its next tasks, by priority and then fairly among handlers.
 
-A *lane* holds tasks of similar cost, such as short CPU-bound ones, in one or more FIFO queues per handler. The queues
-are ordered in heaps. A queue's entry there, its *key*, is valid only while it has the queue's current `stamp`.
+A *lane* holds tasks of similar cost, such as short CPU-bound ones, in one or more FIFO queues per handler.
 
-The highest priority (the lowest `Level`) goes first, and a task's priority rises as it waits (*aging*). Within a level,
-the handler that has had the least run time (*served seconds*) goes first. This is start-time fair queueing: a handler
-with a million tasks delays others only by its share. A handler that becomes active starts at the lane's virtual clock,
-so idle time earns no credit.
+The highest priority goes first. Priorities are numbered *levels*, with 0 as the highest. A task moves toward level 0 as
+it waits (*aging*), and `refresh` reorders the queues accordingly.
 
-*Unknown* handlers, which have not been measured yet, have a separate heap (`fair_heap.py`), because they may use fewer
-slots. Aging takes effect in the heaps when `refresh` is called.
+Within a level, the handler that has had the least run time (*served seconds*) goes first, so a handler with a million
+tasks delays others only by its share. This is start-time fair queueing. The lane's *virtual clock* is the most served
+seconds that any handler had when it was chosen. A handler that was idle is moved forward to that clock, so that it
+cannot make up for its idle time at the expense of the others.
+
+The queues are ordered in heaps (`fair_heap.py`). An entry in a heap is called a *key*. When a queue's position changes,
+its old key is not removed. Instead, the queue and its new key get a new `stamp`, a version number, and the heap skips
+keys with an outdated stamp. Setting a queue's stamp to 0 invalidates all of its keys.
+
+A handler is *unknown* until it has been measured. Its tasks could turn out to be long, so only some of the worker slots
+may run them. Unknown handlers therefore have a separate heap, so that the caller can choose among them separately.
 """
 
 from __future__ import annotations
@@ -39,7 +45,7 @@ class LaneQueue:
         self._served_s: dict[str, float] = {}
         self._known, self._unknown = FairHeap(self._served_s), FairHeap(self._served_s)
         self._active: dict[str, int] = {}  # handler -> number of its non-empty queues
-        self._clock_s = 0.0  # the virtual clock: the most served seconds that a handler had when it was chosen
+        self._clock_s = 0.0  # the virtual clock
         self._stamp = 0  # the last stamp that was given out
         self._waits: deque[float] = deque(maxlen=WAITS_KEPT)
 
@@ -50,7 +56,7 @@ class LaneQueue:
     def add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
         """Append new tasks to a queue, at the priority `level`."""
         queued_before = queue.queued
-        # Tasks behind others of the same level do not change the queue's key.
+        # The queue's key depends only on the first task of each level, so it can change only if this level was empty.
         is_new_head = not queue.levels[level]
         queue.add(tasks, level, now)
         self._grown(queue, queued_before)
@@ -58,7 +64,7 @@ class LaneQueue:
             self._push_key(queue, now)
 
     def put_back(self, queue: HandlerQueue, tasks: list[Task], level: int, queued_s: float, now: float) -> None:
-        """Requeue tasks that were taken but never started."""
+        """Requeue tasks that were taken but never started. `queued_s` is the time at which they were first queued."""
         queued_before = queue.queued
         queue.put_back(tasks, level, queued_s)
         self._grown(queue, queued_before)
@@ -83,7 +89,8 @@ class LaneQueue:
 
     def take(self, queue: HandlerQueue, tasks_max: int, now: float) -> tuple[list[Task], float]:
         """Take a batch from the queue. Return it and the time at which its oldest task was queued."""
-        _, _, original_level = queue.head(now, self.age_s)
+        # Aging decides which task is next, but the task is still stored under the level at which it was added.
+        _aged_level, _queued_s, original_level = queue.head(now, self.age_s)
         tasks, queued_s = queue.take(original_level, tasks_max)
         self._shrunk(queue, len(tasks), is_empty=queue.queued == 0)
         self._waits.append(now - queued_s)
@@ -175,6 +182,6 @@ class LaneQueue:
             return
         self._stamp += 1
         queue.stamp = self._stamp
-        level, queued_s, _ = queue.head(now, self.age_s)
+        aged_level, queued_s, _original_level = queue.head(now, self.age_s)
         heap = self._unknown if queue.is_unknown else self._known
-        heap.push(level, queued_s, self._stamp, queue)
+        heap.push(aged_level, queued_s, self._stamp, queue)

@@ -16,7 +16,9 @@ from quorate.cluster.chaos.injection.faults import DOWN_S, INSTANT, NO_RESTARTS,
 from quorate.cluster.chaos.injection.plan import Maintenance, Target
 from quorate.cluster.chaos.sandbox import Sandbox
 
-NO_MAINTENANCE = ()  # with one member removed, the lost ledgers might not be a minority
+# For faults that destroy copies of the ledger. If a member were removed meanwhile, the remaining intact copies might no
+# longer be a quorum.
+NO_MAINTENANCE = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +97,10 @@ class WipeDisk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CorruptDisk:
-    """Kills a node and flips one bit of its journal. A node that reports the damage is restarted without its ledger."""
+    """Kills a node and flips one bit of its journal, the file that holds its Raft log.
+
+    A node that reports the damage is restarted without its ledger.
+    """
 
     name: str
     target: Target = Target.NODE

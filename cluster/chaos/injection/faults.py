@@ -24,9 +24,10 @@ from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.local.processes import send_signal
 
 # Ranges from which the planner draws a fault's duration, in seconds.
-DOWN_S = (0.2, 6.0)
-PAUSED_S = (0.5, 10.0)  # both shorter and longer than an election and a Kafka session timeout of 6 s
-# After 11 s a silent node loses its lease, and others take over the tasks that its workers still run.
+DOWN_S = (0.2, 6.0)  # for a process that is killed or exits
+# For most other faults. It includes durations both below and above an election and a Kafka session timeout of 6 s.
+PAUSED_S = (0.5, 10.0)
+# For a frozen node. After 11 s it loses its lease, and others take over the tasks that its workers still run.
 FROZEN_S = (0.5, 20.0)
 INSTANT = (0.0, 0.0)
 ANY_MAINTENANCE = tuple(Maintenance)
@@ -42,7 +43,10 @@ class TargetUnavailable(Exception):
 
 
 class Fault(Kind, Protocol):
-    """A fault that affects the nodes in `names`. `begin` may raise `TargetUnavailable`; `end` is always called."""
+    """A fault that affects the nodes in `names`. `begin` may raise `TargetUnavailable`; `end` is always called.
+
+    `Kind` declares the attributes that every fault has.
+    """
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None: ...
     def end(self, sandbox: Sandbox, names: Sequence[str]) -> None: ...

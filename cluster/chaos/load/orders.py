@@ -36,7 +36,9 @@ INSERT_ORDER = f"INSERT INTO orders SELECT id, ?, ?, NULL FROM {TABLE} WHERE row
 
 
 class Orders:
-    """Writes orders and runs the relay. `folder` holds the database and the relay's log; tasks write to `effects`.
+    """Writes orders and runs the relay.
+
+    `folder` holds the database and the relay's log. Each task records its run in `effects`, for the checks.
 
     Attributes:
         committed, rolled_back: The order numbers, by the outcome of their transaction.

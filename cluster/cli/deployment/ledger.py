@@ -24,7 +24,7 @@ from quorate.consensus.errors import ConsensusError
 if TYPE_CHECKING:
     from quorate.consensus import StoredLedger
 
-SOURCE = "A node's --data-dir, or a backup file written by `quorate ledger save`."
+SOURCE_HELP = "A node's --data-dir, or a backup file written by `quorate ledger save`."
 DataDirOption = Annotated[Path, typer.Option(help="The node's --data-dir.")]
 
 ledger = typer.Typer(no_args_is_help=True, help="Back up, inspect and restore a node's ledger.")
@@ -47,7 +47,7 @@ def save(
 
 
 @ledger.command()
-def show(source: Annotated[Path, typer.Argument(help=SOURCE)], json_output: JsonOption = False) -> None:
+def show(source: Annotated[Path, typer.Argument(help=SOURCE_HELP)], json_output: JsonOption = False) -> None:
     """Show a ledger's members, last entry and task counts."""
     with reporting_errors():
         _print_ledger(_read(source), json_output=json_output)
@@ -57,7 +57,7 @@ def show(source: Annotated[Path, typer.Argument(help=SOURCE)], json_output: Json
 def restore(
     data_dir: DataDirOption,
     listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="The node's --listen address.")],
-    source: Annotated[Path | None, typer.Argument(help=f"{SOURCE} Default: the ledger in --data-dir.")] = None,
+    source: Annotated[Path | None, typer.Argument(help=f"{SOURCE_HELP} Default: the ledger in --data-dir.")] = None,
     kafka: Annotated[
         str,
         typer.Option(
@@ -91,8 +91,8 @@ def restore(
             _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
         if not is_sure:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
-        # The cluster's identity is stored as unique values. Removing it makes the restored node take over the topics
-        # like a new cluster, and issue only keys above those in Kafka.
+        # The ledger stores the cluster's identity under reserved unique values. Without them, the restored node takes
+        # over the Kafka topics as a new cluster would, and so issues only keys above those that are already in Kafka.
         for value in LEDGER_IDENTITY_VALUES:
             stored.unbind(value)
         try:

@@ -61,7 +61,7 @@ def _lanes(views: Sequence[LanesView]) -> Table:
                 f"{lane.running}/{lane.slots}",
                 str(lane.queued),
                 seconds(lane.backlog_s),
-                str(lane.room),
+                str(lane.room),  # how many more tasks the lane would accept now
                 seconds(lane.mean_s),
                 seconds(lane.median_wait_s),
             )

@@ -4,9 +4,11 @@ The node *scans* the partition from the committed offset to its end. Tasks finis
 unfinished offset can be committed. If one task waits for long, the next owner would have to scan everything after it
 again. To avoid that, the node regularly writes a *checkpoint*, a list of the unfinished offsets, into the partition.
 
-Kafka must also keep all finished records that follow an unfinished one. `finished_bytes` estimates their size from
-*samples*, which record how many bytes had been scanned up to some offsets. If that size grows too large, `sweep.py`
-copies the unfinished tasks to the end of the partition.
+An unfinished record also keeps Kafka from deleting the finished records after it. If those take up too much space,
+`sweep.py` copies the unfinished tasks to the end of the partition, so that the committed offset can advance.
+`finished_bytes` estimates that space from *samples*: pairs of an offset and the number of bytes scanned before it.
+
+In names, *open* and *live* both mean unfinished.
 """
 
 from __future__ import annotations
@@ -37,8 +39,8 @@ class Partition:
         end: The end of the log when the partition was opened.
         is_leaving: Whether the partition is being handed over to another node, so that no more of its tasks start.
         changes: Counts the scans and completions, so that an unchanged partition gets no new checkpoint.
-        copied_ms: When the originals of copied tasks were stored, by Kafka key. An entry lasts until its copy is
-            scanned.
+        copied_ms: For each task that has been copied to the end of the partition, by Kafka key, the time at which its
+            original record was stored. The entry is removed when the scan reaches the copy.
         subqueues: The unfinished tasks by queue (handler, priority, tenant and so on).
         is_clean: Whether the previous owner handed over gracefully.
     """
@@ -51,9 +53,8 @@ class Partition:
         self.is_leaving = False
         self.copied_ms: dict[bytes, int] = {}
         self.changes = self._checkpointed_changes = 0
-        # When a checkpoint is next considered, and the scan position when one was last considered.
-        self._next_checkpoint_s, self._previous_interval_position = now + CHECKPOINT_EVERY_S, opened.start
-        # Pairs of an offset and the number of bytes scanned before it.
+        self._next_checkpoint_s = now + CHECKPOINT_EVERY_S  # when a checkpoint is next considered
+        self._position_at_last_interval = opened.start  # the scan position when a checkpoint was last considered
         self._samples = deque([(opened.start, 0)])
         self._scanned_bytes = 0
 
@@ -72,7 +73,11 @@ class Partition:
             self._samples.append((self.position, self._scanned_bytes))
 
     def first_stored_ms(self, keys: Sequence[bytes], stored_ms: int) -> int:
-        """Return when the oldest of these newly scanned tasks was first stored, so that a copy keeps its task's age."""
+        """Return the earliest time at which any of these newly scanned tasks was stored.
+
+        `stored_ms` is the time of their records. A copied task uses its time from `copied_ms` instead, so that copying
+        does not make it look younger.
+        """
         return min(self.copied_ms.pop(key, stored_ms) for key in keys) if self.copied_ms else stored_ms
 
     def live_bytes(self) -> int:
@@ -90,7 +95,7 @@ class Partition:
         return max(0, self._scanned_bytes - before_oldest - self.live_bytes())
 
     def progress(self, now: float, *, is_last: bool = False) -> Progress | None:
-        """Return what to commit, or None if nothing has changed.
+        """Return the offset and checkpoint to commit, and note them as reported. Return None if nothing has changed.
 
         A checkpoint is included only if some task has stayed unfinished for a whole checkpoint interval. Otherwise the
         committed offset is recent enough. `is_last` asks for the final commit of a handover, which is never None.
@@ -101,11 +106,12 @@ class Partition:
             # A roaring bitmap takes two bytes per member or one bit per offset in its range, whichever is less.
             bitmap_bytes = min(2 * len(self.open), (self.position - oldest) // 8)
             size = bitmap_bytes + CHECKPOINT_BYTES_PER_QUEUE * len(self.subqueues)
-            if oldest < self._previous_interval_position and self.changes != self._checkpointed_changes:
+            has_waited_an_interval = oldest < self._position_at_last_interval
+            if has_waited_an_interval and self.changes != self._checkpointed_changes:
                 checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
-                self._scanned_bytes += size
+                self._scanned_bytes += size  # the checkpoint itself takes up space in the partition
             self._next_checkpoint_s = now + max(CHECKPOINT_EVERY_S, size / CHECKPOINT_BYTES_PER_S)
-            self._previous_interval_position = self.position
+            self._position_at_last_interval = self.position
         if oldest == self._reported_offset and checkpoint is None and not is_last:
             return None
         self._reported_offset = oldest

@@ -1,14 +1,17 @@
-"""Builds the retry record and the attempt history of a failed run.
+"""Decides whether a failed task is retried, and builds the Kafka record for its next attempt.
 
-An *envelope* is the content of a task's Kafka record. A *delay tier* is a topic in which records wait until they are
-due. The *ledger* is the state that Raft replicates. A *rule* is the part of a retry policy that matches a failure.
+A task's Kafka record holds an *envelope*: the handler's name, the arguments and a dict of options. To retry a task, the
+node writes a copy of the envelope to a *delay tier*, a topic in which records wait until they are due.
 
-A retry record is a copy of the task for a delay tier. It has `after` set to the failed attempt, the failure counts by
-rule, the number of uncounted attempts, and the history. The failure is reported to the ledger and the original offset
-is completed only after all in-sync replicas have the copy, so a retry survives any node failure.
+The copy carries everything that the next attempt needs to know about the earlier ones. Its field `after` is the number
+of the attempt that failed. Its options hold the history of attempts and the number of failures under each *rule*, the
+part of a retry policy that matches a failure. The functions named `..._of` read these options back.
 
-The retry policy is the one that this node's workers declared for the handler. An unknown handler gets the default
-policy, because another node or a newer worker may have it.
+The caller reports the failure and completes the original record only after all in-sync replicas have the copy, so a
+retry survives any node failure.
+
+The retry policy is the one that this node's workers declared for the handler. If they do not know the handler, the task
+is retried under the default policy, because another node or a newer worker may be able to run it.
 """
 
 from __future__ import annotations
@@ -32,28 +35,36 @@ from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
 from quorate.executor.retries import CRASH_RULES, FREE_RULES, SHARED
 
-HISTORY = "history"  # envelope option: a list of [attempt, at_ms, node, error]
-TRACEBACK = "traceback"  # of the last failed attempt
+# The names of envelope options. `FAILURES`, imported above, is another: the number of failures by rule.
+HISTORY = "history"  # a list of [attempt, at_ms, node, error]
+TRACEBACK = "traceback"  # the traceback of the last failed attempt
 UNCOUNTED = "uncounted"  # the number of attempts that do not count against the retry limit
-NODE_DEATHS = "node_deaths"  # counted for a task that is suspected of killing its node
-PROMISED = "promised"  # the guarantee under which the earlier attempts ran
-ATTEMPTS_KEPT_MAX = 20  # the first and the newest; FAILURES counts all
-ERROR_BYTES_MAX = 500  # per history entry; a dead record has the last error in full
+NODE_DEATHS = "node_deaths"  # the number of node deaths that the task is suspected of having caused
+PROMISED = "promised"  # the delivery guarantee, such as exactly-once, under which the earlier attempts ran
+
+ATTEMPTS_KEPT_MAX = 20  # a longer history keeps its first entry and the most recent ones
+ERROR_BYTES_MAX = 500  # per history entry; the dead-letter queue gets the last error in full
 TRACEBACK_BYTES_MAX = 8000
 NODE_BYTES_MAX = 100
 REASON_BYTES_MAX = 40_000
-MORE_BYTES_MAX = 32_000  # how much the history and counts may add to a record within Kafka's message size limit
+MORE_BYTES_MAX = 32_000  # a copy may exceed the size limit of a new task by this much, to make room for these options
 DEFAULT_POLICY = Retry()
 
 
 def to_be_claimed(value: bytes) -> bytes:
-    """Return a copy of an envelope that is claimed before it runs, because the task may have started elsewhere."""
+    """Return the encoded envelope with the `CLAIMED` option set, for a task that may have started elsewhere.
+
+    The option makes a node *claim* the task, that is, get the exclusive right to run it, before starting it.
+    """
     envelope = decode_envelope(value)
     return encode_envelope(replace(envelope, options={**envelope.options, CLAIMED: True}), more_bytes=MORE_BYTES_MAX)
 
 
 def with_tenant(value: bytes, tenant: str) -> bytes:
-    """Return an envelope that names its tenant, for a topic whose records have no queue header."""
+    """Return the encoded envelope with the task's tenant, if any, added as an option.
+
+    The task topic stores the tenant in a header in front of the envelope. Other topics have no such header.
+    """
     if not tenant:
         return value
     envelope = decode_envelope(value)
@@ -116,8 +127,11 @@ class RetryPlanner:
     ) -> NextAttempt:
         """Return the record of the next attempt and its delay tier. `queue` is the task's priority.
 
-        If `rule` is None, the attempt does not count as a failure. `deaths` replaces the count of node deaths, so a run
-        that ends in any other way resets it.
+        Attempt number `attempt` has ended with `error`, and the next one is due in `after_s`. The failure is counted
+        under `rule`, or not at all if that is None. `next_arguments`, if given, replace the task's arguments.
+
+        `deaths` is the new value of `NODE_DEATHS`. It is not added to the old value, so the default of 0 clears the
+        suspicion when an attempt ends without a node death.
         """
         attempts = self.attempts(envelope, attempt, error, now_ms)
         options: dict[str, Any] = {**envelope.options, HISTORY: [list(each) for each in attempts]}
@@ -166,7 +180,10 @@ def failures_of(envelope: Envelope) -> dict[str, int]:
 
 
 def answered_of(options: Mapping[str, Any]) -> int:
-    """Return the number of failed attempts that certainly did not kill their process or fail a whole batch."""
+    """Return the number of *answered* attempts: those that ended in an ordinary failure of this task alone.
+
+    This excludes attempts whose worker process died (`CRASH_RULES`) or whose whole batch failed (`SHARED`).
+    """
     found = options.get(FAILURES)
     if not isinstance(found, dict):
         return 0

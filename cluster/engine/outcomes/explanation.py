@@ -37,13 +37,14 @@ class TaskFacts:
     Attributes:
         handler: Empty if the task's record was not found.
         envelope: The content of an unfinished task's Kafka record, if it was found.
-        overdue_ms: The due time of a task that is still in a delay tier although that time has passed, or 0.
+        overdue_ms: The time at which the task became due, if it is nevertheless still in a delay tier. Otherwise 0.
         lane: The lane in which it waits, or "" if unknown.
         paused: The operators' commands that have paused its handler or lane.
         purged: The operators' commands that have dropped the queued tasks of its handler or lane.
         is_handler_known: Whether some node has its handler.
         in_executor: Its state in this node's executor, queued or running, if it was dispatched here.
-        handler_here: Its handler's state in this node's executor, if the task has not been dispatched.
+        handler_here: For a task that has not been dispatched, the state that it would have in this node's executor.
+            It gives the handler's concurrency limit and number of running tasks on this node.
         dispatched_count: How many tasks of its handler are dispatched in the cluster.
         lane_here: The load of its lane on this node.
         backlog: The backlog of its lane in the cluster.
@@ -163,11 +164,12 @@ class _Explainer:
                 f"the task is waiting for task {first.key}, which has the same order key and is {first.state.value}{more}: "
                 f"see `quorate explain {first.key}`",
             )
-        for one in facts.paused:
-            kind, name = one.subject.kind, one.subject.name
+        for pause in facts.paused:
+            kind, name = pause.subject.kind, pause.subject.name
             yield (
                 f"{kind}-paused",
-                f"{kind} {name!r} was paused by {one.who} at {self._format_time(one.at_ms)}: resume it with `quorate resume {one.subject}`",
+                f"{kind} {name!r} was paused by {pause.who} at {self._format_time(pause.at_ms)}: "
+                f"resume it with `quorate resume {pause.subject}`",
             )
         if facts.handler and not facts.is_handler_known:
             yield (
@@ -178,6 +180,7 @@ class _Explainer:
         if facts.tenant_limit and status.state is TaskState.WAITING and status.due_ms <= facts.now_ms:
             yield self._tenant_limit()
         elif status.state is TaskState.WAITING and status.attempt:
+            # An attempt has started, but the task is neither running nor waiting for a retry.
             where = f"on {status.node}" if status.node else "on a node that is gone"
             yield (
                 "taken-over-soon",
@@ -265,23 +268,24 @@ class _Explainer:
                 f"the task is {where} but is not running: its next step is waiting for a reply from the ledger or Kafka",
             )
             return
-        others = (
-            ""
-            if lane is None
-            else f": its lane has {lane.slots} worker slots, with {lane.running} tasks running and {lane.queued} queued"
-        )
-        yield "lane-full", f"the task is queued {where}{others}{self._longest_running_text() if lane else ''}"
+        if lane is None:
+            yield "lane-full", f"the task is queued {where}"
+            return
+        load = f": its lane has {lane.slots} worker slots, with {lane.running} tasks running and {lane.queued} queued"
+        yield "lane-full", f"the task is queued {where}{load}{self._longest_running_text()}"
 
     def _handler_limit(self, here: TaskPlace | None) -> str:
-        """Describe the limit that holds back the handler's tasks, or return "" if none does."""
+        """Describe the limit that holds back the handler's tasks, or return "" if none does.
+
+        `here` has the handler's concurrency limit and running tasks on this node, if they are known.
+        """
         facts = self._facts
         running = here.handler_running if here else 0
-        # `handler_max` is the handler's concurrency limit on this node. It is 0 if there is no limit, but also while
-        # the other nodes hold all of a cluster-wide limit.
         is_full = here.handler_max <= running if here else False
-        if facts.cluster_limit and (
-            facts.dispatched_count >= facts.cluster_limit or (is_full and (running or facts.in_executor))
-        ):
+        # `handler_max` is 0 if there is no limit, but also while the other nodes hold all of a cluster-wide limit. So
+        # `is_full` counts only if the handler has a task running on this node, or this task is queued on it.
+        is_held_back_here = is_full and (running or facts.in_executor)
+        if facts.cluster_limit and (facts.dispatched_count >= facts.cluster_limit or is_held_back_here):
             return (
                 f"handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.cluster_limit} "
                 f"(see `quorate limit list`), with {running} running on this node"
@@ -297,8 +301,8 @@ class _Explainer:
 
     def _longest_running_text(self) -> str:
         """Return a sentence to append about the lane's longest-running task, or ""."""
-        one = self._facts.longest_running
-        return f". The longest-running task is {one.handler} {one.key} ({_duration(one.running_s)})" if one else ""
+        task = self._facts.longest_running
+        return f". The longest-running task is {task.handler} {task.key} ({_duration(task.running_s)})" if task else ""
 
     # -- finished tasks
 
@@ -312,7 +316,9 @@ class _Explainer:
         )
 
     def _cancelled(self) -> Iterator[tuple[str, str]]:
-        purge = next((one for one in self._facts.purged if one.at_ms >= self._facts.submitted_ms > 0), None)
+        # A purge drops only the tasks that were submitted before it. `submitted_ms` is 0 if that time is unknown.
+        submitted_ms = self._facts.submitted_ms
+        purge = next((change for change in self._facts.purged if 0 < submitted_ms <= change.at_ms), None)
         if purge is None:
             yield "cancelled", "the task was cancelled" + self._last_run_text(RunState.CANCELLED)
         else:
@@ -331,16 +337,18 @@ class _Explainer:
 
     def _repeated_runs(self) -> Iterator[tuple[str, str]]:
         """Explain repeated runs: duplicate completions, attempts without an outcome, and earlier failures."""
-        runs = [run for run in reversed(self._facts.runs) if run.attempt]
-        ends = [run for run in runs if run.state == RunState.DONE]
-        if len(ends) > 1:
-            text = " and ".join(f"at {self._format_time(run.ended_ms)} on {run.node}" for run in ends)
+        runs = [run for run in reversed(self._facts.runs) if run.attempt]  # oldest first; attempts count from 1
+        completions = [run for run in runs if run.state == RunState.DONE]
+        if len(completions) > 1:
+            text = " and ".join(f"at {self._format_time(run.ended_ms)} on {run.node}" for run in completions)
             yield (
                 "ran-twice",
-                f"the task ran to completion {len(ends)} times, {text}: the first node was stopped or disconnected before "
+                f"the task ran to completion {len(completions)} times, {text}: "
+                "the first node was stopped or disconnected before "
                 "a quorum had marked the task as executed, so it was delivered again. The at-least-once guarantee allows this; "
                 f"to prevent it, use exactly-once with a check (see {GUARANTEES})",
             )
+        # A gap in the attempt numbers is an attempt that started but never reported an outcome.
         seen = {run.attempt for run in runs}
         if unseen := sorted(set(range(1, max(seen, default=0))) - seen):
             which = ", ".join(map(str, unseen))

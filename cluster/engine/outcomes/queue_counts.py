@@ -1,11 +1,17 @@
 """Counts each handler's waiting and running tasks, and determines why a queue is not moving.
 
-The partition owners report the unfinished tasks, and every node reports the tasks that its workers are running. A task
-that is unfinished, not running and not in doubt is waiting, whether it is in its queue, held or about to start.
+The counts come from two kinds of reports. Every node reports how many tasks its workers are running. The owner of each
+Kafka partition reports its unfinished tasks in a `QueueCount`, in three groups:
 
-A task is *in doubt* when an operator must decide whether it took effect. A *held* task is set aside because it is in
-doubt or another node has claimed it. A *lane* is a class of tasks with similar cost, such as `cpu-short`. A *kind* is a
-named subset of a handler's tasks.
+- `waiting`: not yet passed to a node to run.
+- `dispatched`: passed to a node, and either running or about to start.
+- `held`: set aside because another node has claimed them, or because they are *in doubt*, which means that an operator
+  must decide whether they took effect.
+
+The `waiting` that users see is broader: it counts every unfinished task that is neither running nor in doubt.
+
+A *lane* is a class of tasks with similar cost, such as `cpu-short`. A task's `kind` names a subset of its handler's
+tasks. The enum `Kind` is unrelated: it is the type of an operator's limit.
 """
 
 from __future__ import annotations
@@ -22,7 +28,9 @@ from quorate.cluster.values.log.queues import QueueCount
 from quorate.cluster.values.views import QueuesView, QueueView
 
 OTHERS = "(others)"  # the name for small queues that a node reported only as a sum
-BUSY_AFTER_MS = 3000  # a younger queue may already have been served, because the nodes' reports are a second old
+# A queue is called busy only when its oldest task has waited this long. The nodes' reports are about a second old, so a
+# task that has waited less may have started already.
+BUSY_AFTER_MS = 3000
 
 
 class QueueCounter:
@@ -41,15 +49,17 @@ class QueueCounter:
     ) -> None:
         self._backlog, self._nodes, self._lane_for, self._now_ms = backlog, nodes, lane_for, now_ms
         self._paused, self._paused_lanes = limits.paused_handlers(), limits.paused_lanes()
-        self._limits = {kind: limits.values(kind) for kind in (Kind.HANDLER, Kind.TOTAL, Kind.RATE, Kind.TENANT)}
+        # The operators' limits, each by handler.
+        self._node_limits, self._cluster_limits = limits.values(Kind.HANDLER), limits.values(Kind.TOTAL)
+        self._rate_limits, self._tenant_limits = limits.values(Kind.RATE), limits.values(Kind.TENANT)
         # By handler, the nodes that can run it. The list is empty if all nodes that have it are drained.
-        self._workers: dict[str, list[NodeNews]] = {name: [] for node in nodes for name in node.handlers}
+        self._nodes_by_handler: dict[str, list[NodeNews]] = {name: [] for node in nodes for name in node.handlers}
         for node in nodes:
             for name in node.handlers if node.lanes else ():  # a drained node reports no lanes
-                self._workers[name].append(node)
+                self._nodes_by_handler[name].append(node)
 
     def view(self) -> QueuesView:
-        counts: dict[str, list[QueueCount]] = {name: [] for name in self._workers}
+        counts: dict[str, list[QueueCount]] = {name: [] for name in self._nodes_by_handler}
         for one in self._backlog.counts:
             counts.setdefault(one.handler, []).append(one)
         return QueuesView(
@@ -59,9 +69,12 @@ class QueueCounter:
         )
 
     def _queue(self, handler: str, kinds: Sequence[QueueCount]) -> QueueView:
+        """Describe one handler's queue. `kinds` has the counts for each kind of its tasks."""
         total = reduce(add_counts, kinds, QueueCount(handler, "", "", 0, 0, 0, 0, 0))
         running = sum(node.running.get(handler, 0) for node in self._nodes)
-        waiting = total.waiting + max(0, total.dispatched + total.held - total.in_doubt - running)
+        # The reports were made at different moments, so the difference can be negative.
+        not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
+        waiting = total.waiting + not_started
         reason, detail = self._reason(total, kinds, running) if handler and total.waiting else ("", "")
         return QueueView(
             handler=handler or OTHERS,
@@ -81,9 +94,9 @@ class QueueCounter:
         lanes = {self._lane_for(handler, one.kind) for one in kinds if one.waiting}
         if paused := sorted(lanes.intersection(self._paused_lanes)):
             return "paused", f"lane {paused[0]} is paused"
-        if handler not in self._workers:
+        if handler not in self._nodes_by_handler:
             return "no-worker", "no node has this handler"
-        if not self._workers[handler]:
+        if not self._nodes_by_handler[handler]:
             return "no-worker", "every node that has this handler is drained"
         if total.ordered == total.waiting:
             return "order-key", "waiting for earlier tasks with the same order key"
@@ -94,27 +107,32 @@ class QueueCounter:
         return "", ""
 
     def _limit(self, handler: str, running: int) -> tuple[str, str] | None:
-        """Return the limit that allows the fewest running tasks, unless the handler is far from reaching it.
+        """Return a code and a sentence for the limit that is probably holding the handler back, or None.
 
-        `running` is a sample, so it is often somewhat below the limit that holds the handler back.
+        Each limit is converted to the number of running tasks that it allows. The strictest one is considered first,
+        and the limit per tenant second. `running` is a momentary count that is often somewhat below the limit in
+        effect, so a limit counts as reached when about half of the allowed tasks are running.
         """
-        each_node, total, rate, tenant = (limits.get(handler, math.inf) for limits in self._limits.values())
-        workers, run_s = self._workers[handler], self._backlog.run_s.get(handler)
-        by_node = [min(each_node, node.max_running.get(handler, math.inf)) for node in workers]
-        rate = min(rate, 60 * sum(node.max_rate.get(handler, math.inf) for node in workers))
+        node_limit = self._node_limits.get(handler, math.inf)
+        cluster_limit = self._cluster_limits.get(handler, math.inf)
+        tenant_limit = self._tenant_limits.get(handler, math.inf)
+        nodes, run_s = self._nodes_by_handler[handler], self._backlog.run_s.get(handler)
+        # Each node also reports its own limits for the handler: `max_running`, and `max_rate` in starts per second.
+        by_node = [min(node_limit, node.max_running.get(handler, math.inf)) for node in nodes]
+        nodes_rate_per_minute = 60 * sum(node.max_rate.get(handler, math.inf) for node in nodes)
+        rate_per_minute = min(self._rate_limits.get(handler, math.inf), nodes_rate_per_minute)
         # For each limit: how many running tasks it allows, its code and its sentence.
-        allowed = [
-            (total, "concurrency-limit", f"at its concurrency limit of {total:,} in the cluster"),
+        limits = [
+            (cluster_limit, "concurrency-limit", f"at its concurrency limit of {cluster_limit:,} in the cluster"),
             (sum(by_node), "concurrency-limit", f"at its concurrency limit of {max(by_node):,} per node"),
         ]
-        if rate < math.inf:  # it keeps rate times run time tasks running (Little's law)
-            # Without a measured run time, assume that the rate allows just about what is running.
-            tasks = running + 0.5 if run_s is None else rate / 60 * run_s
-            allowed.append((tasks, "rate-limit", f"at its rate limit of {rate:,.8g} per minute"))
-        for tasks, reason, detail in (
-            min(allowed),
-            (tenant, "tenant-limit", f"at its concurrency limit of {tenant:,} per tenant"),
-        ):
-            if tasks < 2 * (running + 1):  # the handler runs at least about half of what the limit allows
+        if rate_per_minute < math.inf:
+            # By Little's law, the number of running tasks is the start rate multiplied by the run time. Without a
+            # measured run time, assume that the rate allows slightly more than what is running.
+            allowed = running + 0.5 if run_s is None else rate_per_minute / 60 * run_s
+            limits.append((allowed, "rate-limit", f"at its rate limit of {rate_per_minute:,.8g} per minute"))
+        per_tenant = (tenant_limit, "tenant-limit", f"at its concurrency limit of {tenant_limit:,} per tenant")
+        for allowed, reason, detail in (min(limits), per_tenant):
+            if allowed < 2 * (running + 1):
                 return reason, detail
         return None

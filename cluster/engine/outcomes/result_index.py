@@ -28,7 +28,7 @@ CHUNK_RECORDS = 1_000  # a lookup reads a whole chunk, which takes tens of milli
 CHUNK_BYTES = 2 * 1024 * 1024  # keeps that time short for large results
 RECORDS_MAX = 10_000_000  # at about 3 bytes each; beyond this, the oldest results expire early
 SLACK_MIN_S = 600.0  # see `slack_s`
-CHUNKS_PER_SLACK = 8  # a chunk expires as a whole, so it may cover only this fraction of `slack_s`
+CHUNKS_PER_SLACK = 8  # a chunk expires as a whole, so its records may span at most `slack_s` divided by this
 
 Item = TypeVar("Item")
 

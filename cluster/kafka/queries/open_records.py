@@ -2,9 +2,9 @@
 
 A record is unfinished if it is at or above the committed offset, and no checkpoint shows it as finished.
 
-A task can move between topics, or be copied to the end of its partition. Its new record is stored before the committed
-offset passes the old one. All committed offsets are therefore read before any end offset, so each unfinished task lies
-between the two.
+A task can move between topics, or be copied to the end of its partition, while the offsets are being read. Its new
+record is always stored before the committed offset passes the old one. Reading all committed offsets first, and all end
+offsets afterward, therefore guarantees that at least one of the task's records lies in the ranges that are read.
 
 A *span* is a range of offsets in one partition. A *checkpoint* is a record in which a partition's owner lists the
 offsets that are still unfinished; the metadata of the committed offset points to it. *Legacy topics* are the task
@@ -36,9 +36,14 @@ Record = tuple[bytes | None, bytes | None]  # key and value
 class OpenRecords:
     """The unfinished records of those `topics` that exist. Use it in a `with` block, on one thread.
 
-    `group` is the consumer group that holds their offsets. `other_groups` maps further groups to their topics. If
-    `group` has no offset for a topic in `legacy`, the group that is named like that topic is asked. All methods raise
-    `Unavailable` when Kafka does not answer within `timeout_s`.
+    The committed offsets come from three sources:
+
+    - For `topics`, from the consumer group `group`.
+    - For the `legacy` topics, also from `group`. If it has no offset for a partition, they come from the group that has
+      the same name as the topic.
+    - `other_groups` maps further consumer groups to their topics, which are read as well.
+
+    All methods raise `Unavailable` when Kafka does not answer within `timeout_s`.
 
     Attributes:
         spans: The uncommitted span of every partition, even if it is empty.
@@ -95,18 +100,17 @@ class OpenRecords:
             finished = {partition: self._finished(partition) for partition in spans}
             for partition, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
                 self.records_read += len(messages)
-                yield (
-                    topic,
-                    [
-                        one
-                        for one in messages
-                        if (one.offset() or 0) not in finished[partition] and not holds_checkpoint(one)
-                    ],
-                )
+                unfinished = [
+                    message
+                    for message in messages
+                    if (message.offset() or 0) not in finished[partition] and not holds_checkpoint(message)
+                ]
+                yield topic, unfinished
 
     def _finished(self, partition: PartitionId) -> BitMap64:
         """Return the uncommitted offsets that a new owner would skip. Like the owner, ignore a damaged checkpoint."""
         pointer, span, finished = parse_pointer(self._metadata.get(partition, "")), self.spans[partition], BitMap64()
+        # Use the checkpoint only if it covers some uncommitted offsets, and all of its records are still in the log.
         if pointer is not None and span.first < pointer.position and pointer.stop <= span.stop:
             batches = read_spans(
                 self._consumer, {partition: Span(pointer.first, pointer.stop)}, silence_s=self._timeout_s
@@ -125,31 +129,36 @@ class OpenRecords:
     ) -> dict[PartitionId, Span]:
         """Return each partition's span from its committed offset to its end, and keep the commits' metadata."""
         consumer, timeout_s = self._consumer, self._timeout_s
-        partitions = partitions_in(
-            consumer, [*topics, *(one for some in other_groups.values() for one in some)], timeout_s
-        )
+        other_topics = [topic for group_topics in other_groups.values() for topic in group_topics]
+        partitions = partitions_in(consumer, [*topics, *other_topics], timeout_s)
         begins = offsets_at(consumer, partitions, OFFSET_BEGINNING, timeout_s)
+
+        # Ask the main group first. A `PartitionId` is a pair of a topic and a partition number.
         commits = committed_offsets(
-            consumer, [TopicPartition(*partition) for partition in partitions if partition[0] in topics], timeout_s
+            consumer, [TopicPartition(topic, number) for topic, number in partitions if topic in topics], timeout_s
         )
-        # A legacy partition that has records but no offset in the main group is looked up in its topic's own group.
-        unknown = [(one.topic, one.partition) for one in commits if one.offset < 0 and one.topic in legacy]
-        used = [
-            partition
-            for partition, end in offsets_at(consumer, unknown, OFFSET_END, timeout_s).items()
-            if end > begins[partition]
-        ]
-        by_group = {
-            group: [partition for partition in partitions if partition[0] in some]
-            for group, some in other_groups.items()
+
+        # Then ask the other groups. A legacy partition that has records, but no offset in the main group, is looked up
+        # in the group that has its topic's name.
+        partitions_by_group = {
+            group: [(topic, number) for topic, number in partitions if topic in group_topics]
+            for group, group_topics in other_groups.items()
         }
-        for partition in used:
-            by_group.setdefault(partition[0], []).append(partition)
-        for group, some in by_group.items():
+        legacy_without_offset = [
+            (commit.topic, commit.partition) for commit in commits if commit.offset < 0 and commit.topic in legacy
+        ]
+        for (topic, number), end in offsets_at(consumer, legacy_without_offset, OFFSET_END, timeout_s).items():
+            if end > begins[topic, number]:
+                partitions_by_group.setdefault(topic, []).append((topic, number))
+        for group, group_partitions in partitions_by_group.items():
             with closing(offsets_client(self._access, group)) as client:
-                commits += committed_offsets(client, [TopicPartition(*partition) for partition in some], timeout_s)
-        committed = {(one.topic, one.partition): one.offset for one in commits if one.offset >= 0}
-        self._metadata = {(one.topic, one.partition): one.metadata or "" for one in commits}
+                commits += committed_offsets(
+                    client, [TopicPartition(*partition) for partition in group_partitions], timeout_s
+                )
+        committed = {(commit.topic, commit.partition): commit.offset for commit in commits if commit.offset >= 0}
+        self._metadata = {(commit.topic, commit.partition): commit.metadata or "" for commit in commits}
+
+        # The end offsets must be read last; see the module docstring.
         ends = offsets_at(consumer, partitions, OFFSET_END, timeout_s)
         firsts = {partition: max(begins[partition], committed.get(partition, 0)) for partition in partitions}
         return {partition: Span(min(first, ends[partition]), ends[partition]) for partition, first in firsts.items()}

@@ -1,8 +1,9 @@
 """Exchanges lane labels between this node's executor and the ledger.
 
-A label is the lane, such as `cpu-short`, that a node has learned for a handler by measuring its runs. The `labels`
-thread passes the cluster's labels to the executor when the table changes, and proposes the executor's new labels once
-a second. Without a quorum nothing is proposed, and tasks are routed by the labels already known.
+A label is the lane, such as `cpu-short`, that a node has learned for a handler by measuring its runs. Each *kind*, a
+named subset of a handler's tasks, has its own label. The `labels` thread passes the cluster's labels to the executor
+when they change, and proposes the executor's new labels once a second. Without a quorum nothing is proposed, and tasks
+are routed by the labels already known.
 
 `KeyService` is this node's access to the ledger, the state that Raft replicates. `table` is the part of it that holds
 the labels, and to *propose* is to ask Raft to apply a change. The executor manages the worker processes and measures
@@ -23,7 +24,7 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
 from quorate.executor import Executor, Handler, Label, Lane
 
-PROPOSE_EVERY_S = 1.0  # at most one command of up to 32 labels
+PROPOSE_EVERY_S = 1.0  # each proposal has at most 32 new labels
 BATCH_S = 0.1  # table changes within this time are handled together
 COMMAND_TIMEOUT_S = 2.0
 RETRY_S = 5.0  # after a failed proposal

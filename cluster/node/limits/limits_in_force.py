@@ -1,11 +1,13 @@
-"""Applies the replicated limits on this node.
+"""Applies the operators' limits, pauses and purges on this node.
 
-The ledger's thread replaces the rules. Another thread then updates the executor, which returns its queued tasks of
-paused or purged handlers and lanes so that the new rules apply to them. Every node logs every change and who made it.
+Operators set them in the *ledger*, the state that Raft replicates to every node. They apply to handlers and to *lanes*,
+classes of tasks with similar cost such as `cpu-short`. A change takes effect in two steps:
 
-The ledger is the state that Raft replicates to every node. Operators set the limits there. The executor manages this
-node's worker processes. A lane is a class of tasks with similar cost, such as `cpu-short`. A *barrier* waits until the
-local replica of the ledger has all earlier changes.
+1. The ledger's thread updates `table`. That immediately replaces `rules()`, and sets the event `has_changed`.
+2. Another thread waits for that event and calls `apply`, which passes the new limits to the *executor*, the part of the
+   node that manages the worker processes. From then on, `state()` includes the change. Every node logs it.
+
+A cluster-wide limit is divided among the nodes. This node's part is its *share*, which the executor enforces.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.engine.tables.totals import totals_of, within
 from quorate.executor import Executor, Lane
 
-LOGGED_MAX = 50  # the most changes that are logged together, as after catching up
+LOGGED_MAX = 50  # a node that catches up on many changes logs only this many of the newest
 
 _log = logging.getLogger(__name__)
 
@@ -28,7 +30,7 @@ _log = logging.getLogger(__name__)
 class LimitsInForce:
     """The operators' limits, pauses and purges as they apply on this node.
 
-    `rules` follows the ledger immediately, so it is current after a barrier. `apply` updates the executor.
+    `rules()` is always as current as this node's replica of the ledger. `state()` lags until `apply` has run.
 
     `on_change` is called on the ledger's thread after the rules were replaced, and must not block.
     """
@@ -37,13 +39,13 @@ class LimitsInForce:
         self.table = LimitsTable(on_change=self._replace_rules)
         self._rules = OperatorRules()
         self.on_change: Callable[[], None] = lambda: None
-        self.applied = LimitsState()
+        self.applied = LimitsState()  # the table's state as of the last completed `apply`
         self.has_changed = threading.Event()
         self._max_backlog_s = max_backlog_s
         self._applied_changed = threading.Condition()
         self._executor_lock = threading.Lock()
-        self._executor_state = self.applied  # ahead of `applied` while `apply` runs
-        self._shares: Mapping[str, int] = {}  # of cluster-wide limits, by subject
+        self._executor_state = self.applied  # like `applied`, but set as `apply` starts, so that `share` uses it too
+        self._shares: Mapping[str, int] = {}  # by limit, such as "total:HANDLER" or "rate:HANDLER"
 
     def _replace_rules(self) -> None:
         self._rules = OperatorRules.of(self.table.state)
@@ -65,14 +67,16 @@ class LimitsInForce:
     def apply(self, executor: Executor) -> None:
         """Give the executor the newest limits. Only one thread may call this."""
         state, before = self.table.state, self.applied
-        if state.number == before.number:
+        if state.number == before.number:  # the number of the newest change
             return
         self._executor_state = state
         self._update_executor(executor)
-        # Find the handlers that were paused or purged, and the lanes that were purged, since the last call.
+        # Tasks that are already queued in the executor have passed the old rules. Have it hand back to the node those
+        # whose handler was paused or purged, or whose lane was purged, since the last call.
+        # Purges are compared as (name, time) pairs, so that a second purge of the same name counts as new.
         handlers = set(state.paused_handlers() - before.paused_handlers())
-        handlers |= dict(state.purged_handlers().items() - before.purged_handlers().items()).keys()
-        lanes = dict(state.purged_lanes().items() - before.purged_lanes().items()).keys()
+        handlers |= {name for name, _ in state.purged_handlers().items() - before.purged_handlers().items()}
+        lanes = {name for name, _ in state.purged_lanes().items() - before.purged_lanes().items()}
         if handlers or lanes:
             executor.return_queued(handlers=handlers, lanes={Lane(lane) for lane in lanes})
         with self._applied_changed:
@@ -94,9 +98,11 @@ class LimitsInForce:
         self._update_executor(executor)
 
     def _update_executor(self, executor: Executor) -> None:
+        """Give the executor the per-node limits, lowered to this node's shares of the cluster-wide ones."""
         with self._executor_lock:
             state = self._executor_state
-            executor.tune(within(state.for_executor(), totals_of(state), self._shares))
+            node_limits, cluster_limits = state.for_executor(), totals_of(state)
+            executor.tune(within(node_limits, cluster_limits, self._shares))
 
     def await_applied(self, number: int, timeout_s: float) -> None:
         """Wait until the change with this number applies on this node, or until the timeout."""

@@ -1,10 +1,11 @@
 """Stores finished runs in the history topic once a second, and searches that topic.
 
-The history is in Kafka, so any node can answer for the whole cluster. A call searches from the newest record backward
-for a few seconds at most, and returns a cursor for the next call.
+The history is in Kafka, so any node can answer for the whole cluster. `RunNotes` buffers the finished runs, and leaves
+out some successful ones under load. They are written in *blocks*, one Kafka record each, to a single partition.
 
-Each record is a *block* of runs. A cursor is "OFFSET:ROWS": the block at which to continue, and how many of its runs
-are still to be searched. `RunNotes` buffers the runs, and leaves out some successful ones under load.
+A search goes backward from the newest block. It stops when the page is full, or after a few seconds, and returns a
+cursor for the next page. A cursor is "OFFSET:ROWS": the block at which to continue, and how many of its runs are still
+to be searched.
 """
 
 from __future__ import annotations
@@ -58,42 +59,48 @@ class TaskHistory:
             self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:
-        """Store these cancellations immediately: if the Raft state is lost, Kafka has no other trace of them."""
+        """Record that the tasks with these keys were cancelled, without waiting for the next periodic `store`.
+
+        If the Raft state is lost, it is rebuilt from Kafka, where the history is the only trace of a cancellation.
+        """
         self._notes.cancelled(keys)
         self.store()
 
     def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
-        refuse_filter(run_filter)
+        refuse_filter(run_filter)  # raises only if the filter is invalid
         position = parse_cursor(cursor)
         if not self._is_enabled:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
-        until = time.monotonic() + min(SCAN_S, timeout_s / 2)
+        deadline = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
-        offset, rows = position or (None, 0)
-        # Read the cursor's block again only if some of its runs are left.
-        below = offset if offset is None or not rows else offset + 1
+        cursor_offset, rows_left = position or (None, 0)
+        # Read the blocks below this offset, or all if it is None. Include the cursor's block if it has runs left.
+        stop_offset = cursor_offset + 1 if cursor_offset is not None and rows_left else cursor_offset
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
-            low, end = topic.ends.get(PARTITION, (0, 0))
-            reached, has_more = end if below is None else min(below, end), False
-            for record in topic.newest_first(PARTITION, below):
-                search.scan(record, rows if record.offset == offset else None)
-                reached = record.offset
-                if search.is_over or search.is_full or time.monotonic() >= until:
-                    # There is no next page if older blocks cannot match, or if the oldest block is finished.
-                    has_more = not search.is_over and search.cursor != f"{low}:0"
+            log_start, log_end = topic.ends.get(PARTITION, (0, 0))
+            oldest_searched = log_end if stop_offset is None else min(stop_offset, log_end)
+            has_more = False
+            for record in topic.newest_first(PARTITION, stop_offset):
+                search.scan(record, rows_left if record.offset == cursor_offset else None)
+                oldest_searched = record.offset
+                if search.is_over:  # all older blocks are before the filter's time range
+                    break
+                if search.is_full or time.monotonic() >= deadline:
+                    has_more = search.cursor != f"{log_start}:0"  # that cursor means that the oldest block is finished
                     break
         return HistoryPage(
             runs=tuple(sorted(search.found, key=lambda run: run.ended_ms, reverse=True)),
             cursor=search.cursor if has_more else "",
-            looked=end - reached if has_more else end - low,
-            total=end - low,
+            # The progress of the search over all pages so far: `looked` of `total` blocks.
+            looked=log_end - (oldest_searched if has_more else log_start),
+            total=log_end - log_start,
             back_to_ms=search.back_to_ms,
             left_out=search.left_out,
         )
 
     def _on_delivery(self, answers: Sequence[Answer]) -> None:
-        """Count failed writes. They are not retried, because the history is only informational."""
+        """Count failed writes. They are not retried, because the history is kept on a best-effort basis."""
         for _, reason in answers:
             if reason is not None:
                 self.counters["history_lost"] += 1

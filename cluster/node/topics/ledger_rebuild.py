@@ -63,22 +63,44 @@ class LedgerRebuild:
         return max(in_history, newest_key(self._kafka, topics, timeout_s=KAFKA_TIMEOUT_S))
 
     def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
-        """Reserve all old keys, mark those whose outcome Kafka knows, and return a description of what was lost.
+        """Reserve all old keys, and mark those whose outcome Kafka knows.
 
-        History from before `unique_since_ms` is ignored, because its keys may have been reused since.
+        The returned `LedgerLoss` says which keys the earlier ledger issued, and which of those tasks are still queued.
+
+        History from before `unique_since_ms` is ignored. That is when a cluster of version 0.2 took over the topics, or
+        0. Such a cluster could issue old keys again, so older history may be about other tasks with the same keys.
         """
         # Reserve every key that Kafka has seen, so that none is issued again.
         first_new_key = self.newest_key() + 1
         while (unreserved := first_new_key - self._keys.high_water()) > 0:
             self._keys.reserve(min(KEYS_PER_RESERVE, unreserved))
-        # The order table has lists of tasks that must run one after another. It negates the keys of unconfirmed submits.
-        ordered = [(order, key) for order, listed in self._orders.items() for key in listed if key > 0]
+
+        # The ledger's order table has lists of tasks that must run one after another. In a restored ledger, the lists
+        # include tasks that have finished since, which would hold back their successors forever. Remove those tasks.
+        # A negative key stands for a submit that may not have reached Kafka yet, and is left alone.
+        listed = [(order, key) for order, order_keys in self._orders.items() for key in order_keys if key > 0]
         queued = self._queued()
-        # A restored ledger lists tasks that have finished since, which would hold back their successors forever.
-        finished = ((order, key) for order, key in ordered if key not in queued)
+        finished = ((order, key) for order, key in listed if key not in queued)
         while pairs := list(islice(finished, PAIRS_MAX)):
             self._keys.command(remove(pairs))
-        ended = {outcome: BitMap64() for outcome in Outcome}  # DONE comes first, and CANCELLED after DEAD
+
+        keys_by_outcome = self._read_outcomes(queued, unique_since_ms)
+        for outcome, keys in keys_by_outcome.items():
+            reserved_keys = (key for key in keys if 0 < key < first_new_key)
+            while batch := list(islice(reserved_keys, KEYS_PER_MARK)):
+                self._keys.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
+            queued -= keys
+        counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in keys_by_outcome.items())
+        _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
+        return LedgerLoss(now_ms, first_new_key, covering_ranges(queued, RANGES_MAX))
+
+    def _read_outcomes(self, queued: BitMap64, unique_since_ms: int) -> dict[Outcome, BitMap64]:
+        """Return the keys of finished tasks by outcome, from the results, dead-letter and history topics.
+
+        A key can have several outcomes, of which the first counts. They are in the order in which `Outcome` declares
+        them, which puts DONE before all others, and DEAD before CANCELLED.
+        """
+        ended = {outcome: BitMap64() for outcome in Outcome}
         ended[Outcome.DONE].update(_decode_keys(record.key for record in self._records(results_topic(self._prefix))))
         for record in self._records(dead_topic(self._prefix)):
             if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := task_key_of(record.key, dead)):
@@ -89,14 +111,7 @@ class LedgerRebuild:
             is_unsafe = run.state in (Outcome.DEAD, Outcome.ABANDONED) and run.key in queued
             if run.state in ended and run.key > 0 and not is_unsafe:
                 ended[Outcome(run.state)].add(run.key)
-        for outcome, keys in ended.items():
-            old = (key for key in keys if 0 < key < first_new_key)
-            while batch := list(islice(old, KEYS_PER_MARK)):
-                self._keys.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
-            queued -= keys
-        counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in ended.items())
-        _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
-        return LedgerLoss(now_ms, first_new_key, covering_ranges(queued, RANGES_MAX))
+        return ended
 
     def _queued(self) -> BitMap64:
         """Return the keys of all records that the owners of the partitions will read."""
@@ -116,7 +131,7 @@ class LedgerRebuild:
 
     def _records(self, topic: str) -> Iterator[StoredRecord]:
         with TopicSlice(self._kafka, topic, timeout_s=KAFKA_TIMEOUT_S) as reader:
-            yield from reader.records("")
+            yield from reader.records("")  # an empty cursor starts at the beginning
 
 
 def _decode_keys(raw_keys: Iterable[bytes | None]) -> Iterator[int]:

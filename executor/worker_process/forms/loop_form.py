@@ -1,12 +1,16 @@
-"""The `LOOP` form (type) of worker process: runs `async def` handlers concurrently in an event loop on the main thread.
+"""Runs `async def` handlers concurrently in a worker process, in an event loop on its main thread.
+
+A *form* is a way in which a worker process runs tasks; this is the `LOOP` form. The node sends batches of tasks over
+the socket `services.data`, and identifies each task by a *number*. Up to `slots` tasks run at a time. Each has a row in
+the *slot table*, the shared memory from which the node sees what is running, even after a crash.
 
 A background thread, the *side thread*, passes the node's commands into the loop and watches it. If the loop is blocked
-for five seconds, the stacks are dumped to the real stderr, and the heartbeat names the blocking task so that the node
-kills the process.
+for five seconds, that thread dumps all stacks to the process's original stderr. The process's heartbeat then names the
+blocking task, so that the node kills the process.
 
 A coroutine that does not stop within five seconds of an *interrupt* (a timeout or cancellation) is *abandoned*: its
-outcome is reported and its slot is freed, although it still runs. Each running task has a row in the *slot table*, the
-shared memory from which the node sees what is running, even after a crash.
+outcome is reported and its slot is freed, although it still runs. If it ends later, the node is told that it has
+*stopped*.
 """
 
 from __future__ import annotations
@@ -60,8 +64,9 @@ class LoopForm:
         self._flush_is_due = False
         self._is_closing = False
         self._finished: asyncio.Future[None] = self._loop.create_future()
-        self._pulses = 0
-        self._last_tick = (0, 0)  # `_pulses` at the last tick, and the number of ticks since it changed
+        self._pulses = 0  # keeps increasing unless the loop is blocked
+        self._pulses_at_last_tick = 0
+        self._stalled_ticks = 0  # consecutive ticks at which `_pulses` had not increased
 
     @property
     def abandoned(self) -> int:
@@ -100,10 +105,9 @@ class LoopForm:
 
     def tick(self, now_s: float) -> None:
         """Detect a blocked loop. Counting calls, not seconds, keeps a suspended process from appearing stuck."""
-        pulses, stalled_ticks = self._last_tick
-        stalled_ticks = stalled_ticks + 1 if pulses == self._pulses else 0
-        self._last_tick = (self._pulses, stalled_ticks)
-        if stalled_ticks < STUCK_S / TICK_S:
+        self._stalled_ticks = self._stalled_ticks + 1 if self._pulses == self._pulses_at_last_tick else 0
+        self._pulses_at_last_tick = self._pulses
+        if self._stalled_ticks < STUCK_S / TICK_S:
             self.stuck = 0
             return
         if not self.stuck:
@@ -122,9 +126,9 @@ class LoopForm:
         if not data:
             self._loop.remove_reader(self._services.data)
             self._is_closing = True
-        for first, tasks in self._services.batches(self._reader.feed(data)):
+        for first_number, tasks in self._services.batches(self._reader.feed(data)):
             with self._inbox.lock:
-                self._inbox.add(first, tasks)
+                self._inbox.add(first_number, tasks)
         self._start_waiting()
 
     def _start_waiting(self) -> None:
@@ -133,10 +137,11 @@ class LoopForm:
             waiting = len(self._inbox.waiting)
             count = min(self._slots - len(self._running), len(self._free_rows), waiting)
             starting = [self._inbox.take() for _ in range(count)]
-            # Lets a task that starts alone find out later whether another task started while it ran.
+            # A task's resource use is measured exactly only if it runs alone. So a task that starts alone remembers
+            # `started_count`: if that is unchanged when the task ends, no other task has run in the meantime.
             solo_start_count = self._inbox.started_count if count == 1 and not self._running else 0
         now_s = time.monotonic()
-        for number, fields in starting:
+        for number, fields in starting:  # `fields` is the `Task` as a list
             row = heapq.heappop(self._free_rows)
             self._table.starts[row] = now_s
             self._table.numbers[row] = number
@@ -147,7 +152,7 @@ class LoopForm:
             self._finished.set_result(None)
 
     def _end(self, task: CoroutineTask) -> None:
-        """Report a task whose handler has ended. An abandoned task is only reported as stopped."""
+        """Report a finished task's outcome. If it was abandoned, that is already done, so report that it stopped."""
         heapq.heappush(self._free_rows, task.row)
         if self._abandoned.pop(task.number, None) is None:
             task.send_result()

@@ -36,6 +36,10 @@ import java.util.concurrent.TimeUnit;
  * <p>The worker opens a gRPC stream to the node (see workers.proto), receives tasks over it, and runs each on one of a
  * fixed number of threads. It sends a heartbeat every second, and reconnects when the stream ends.
  *
+ * <p>Each stream starts with the worker's <em>hello</em>, which the node answers with a <em>welcome</em>. The welcome
+ * says whether the worker's <em>session</em> has survived the reconnect; if not, the worker drops its tasks. To shut
+ * down, the worker sends <em>leaving</em>. The node answers with <em>drain</em>, after which it sends no more tasks.
+ *
  * <p>Some tasks need a <em>lease</em>: a numbered, time-limited permission to run, which the node renews in its replies
  * to heartbeats. Once the lease ends, the task may run elsewhere, so it must have stopped here. Java cannot kill a
  * thread, so the task is interrupted a second before its lease ends, and the JVM exits if it is still running at the
@@ -47,7 +51,7 @@ public final class RemoteWorker {
     private static final long CHECK_EVERY_MS = 50;
     private static final long RECONNECT_MIN_MS = 100;
     private static final long RECONNECT_MAX_MS = 5_000;
-    private static final int OUTLIVED_EXIT_CODE = 72;
+    private static final int OUTLIVED_EXIT_CODE = 72; // a task was still running when its lease ended
     private static final Set<Status.Code> REFUSALS = Set.of(
             Status.Code.INVALID_ARGUMENT,
             Status.Code.UNAUTHENTICATED,
@@ -91,7 +95,7 @@ public final class RemoteWorker {
         for (int number = 1; number <= slots; number++) {
             daemon("task-" + number, number, this::serveSeat);
         }
-        daemon("clock", 0, ignored -> watch());
+        daemon("clock", 0, ignored -> enforceDeadlines());
     }
 
     /** Serves until {@link #stop} is called, and returns null. If the node refuses the worker, returns the reason. */
@@ -118,7 +122,7 @@ public final class RemoteWorker {
                     waitMs = System.nanoTime() - startedNanos > 5 * SECOND
                             ? RECONNECT_MIN_MS
                             : Math.min(2 * waitMs, RECONNECT_MAX_MS);
-                    System.err.println("node " + node + ": " + reason(end) + "; trying again");
+                    System.err.println("node " + node + ": " + describeEnd(end) + "; trying again");
                     wait(waitMs);
                 }
             }
@@ -128,8 +132,11 @@ public final class RemoteWorker {
         }
     }
 
-    /** Describes an error by its root cause. A node that rejects a certificate just closes the connection. */
-    private String reason(Status end) {
+    /**
+     * Describes why a stream ended, by its root cause. Before the welcome, it adds a hint about the certificate,
+     * because a node that rejects one closes the connection without giving a reason.
+     */
+    private String describeEnd(Status end) {
         Throwable cause = end.getCause();
         while (cause != null && cause.getCause() != null) {
             cause = cause.getCause();
@@ -165,7 +172,7 @@ public final class RemoteWorker {
             streamStatus = Status.UNAVAILABLE.withDescription("the stream ended");
             beats.clear();
             acknowledgedBeatNanos = System.nanoTime();
-            beats.put(0L, acknowledgedBeatNanos);
+            beats.put(0L, acknowledgedBeatNanos); // the hello counts as heartbeat 0
             hello = outgoing.hello(runs.keySet());
         }
         StreamObserver<FromWorker> stream = stub.work(new NodeListener());
@@ -179,10 +186,10 @@ public final class RemoteWorker {
                 long untilBeatMs = (beatNanos - System.nanoTime()) / 1_000_000;
                 // Sleep until the stream is over, or a message, a heartbeat or the Leaving notice must be sent.
                 while (!isBroken
-                        && !outgoing.hasPending()
                         && !isFinished()
+                        && !outgoing.hasPending()
                         && untilBeatMs > 0
-                        && (hasSentLeaving || !isLeaving || !isWelcome)) {
+                        && !(isLeaving && isWelcome && !hasSentLeaving)) {
                     wait(untilBeatMs);
                     untilBeatMs = (beatNanos - System.nanoTime()) / 1_000_000;
                 }
@@ -197,6 +204,7 @@ public final class RemoteWorker {
                     hasSentLeaving = true;
                     messages.add(FromWorker.newBuilder().setLeaving(Leaving.getDefaultInstance()).build());
                 }
+                // While draining, follow outcomes with a heartbeat, because its reply acknowledges them.
                 if (untilBeatMs <= 0 || isDrained) {
                     beatNanos = System.nanoTime() + SECOND;
                     beats.put(++beat, System.nanoTime());
@@ -251,7 +259,7 @@ public final class RemoteWorker {
     /** Applies one message from the node. The caller holds the lock. */
     private void handle(ToWorker message) {
         outgoing.acknowledge(message.getHeard()); // `heard` says which outcomes the node has received
-        switch (message.getWordCase()) {
+        switch (message.getWordCase()) { // the type of the message
             case WELCOME -> {
                 isWelcome = true;
                 outgoing.welcome();
@@ -267,6 +275,7 @@ public final class RemoteWorker {
             }
             case RUN -> {
                 for (TaskRun task : message.getRun().getTasksList()) {
+                    // A task's expiry is counted from the last acknowledged heartbeat.
                     Run run = new Run(task, acknowledgedBeatNanos);
                     runs.put(task.getNumber(), run);
                     queue.add(run);
@@ -283,7 +292,8 @@ public final class RemoteWorker {
             }
             case RECALL -> message.getRecall().getNumbersList().forEach(number -> giveBack(runs.get(number)));
             case BEAT -> {
-                // Count from when the heartbeat was sent, so that network delay cannot extend a lease or an expiry.
+                // Count from when the heartbeat was sent, so that network delay cannot extend the lease or
+                // postpone a task's expiry.
                 beats.keySet().removeIf(number -> number < message.getBeat().getNumber());
                 Long sentNanos = beats.get(message.getBeat().getNumber());
                 if (sentNanos != null) {
@@ -310,7 +320,7 @@ public final class RemoteWorker {
     private void serveSeat(long number) {
         Seat seat = new Seat(number, (ignored, run, done, total, note) -> report(run, done, total, note));
         while (true) {
-            Run run = next(seat);
+            Run run = awaitNextRun(seat);
             Call call = calls.get(run.task.getHandler());
             TaskEnd.Builder end = call == null
                     ? TaskEnd.newBuilder()
@@ -336,7 +346,7 @@ public final class RemoteWorker {
     }
 
     /** Waits for the next task that may start, and assigns it to the seat. */
-    private synchronized Run next(Seat seat) {
+    private synchronized Run awaitNextRun(Seat seat) {
         while (true) {
             Run run = queue.poll();
             if (run == null) {
@@ -346,7 +356,7 @@ public final class RemoteWorker {
                     continue; // the interrupt was meant for a task that has already ended
                 }
             } else if (!run.isDropped) {
-                if (run.task.getLease() != 0 && !isHeld(run.task.getLease())) {
+                if (run.task.getLease() != 0 && !hasUsableLease(run.task.getLease())) {
                     giveBack(run);
                     notifyAll();
                     continue;
@@ -372,7 +382,7 @@ public final class RemoteWorker {
     }
 
     /** Stops tasks that have timed out, or whose lease is about to end. */
-    private void watch() {
+    private void enforceDeadlines() {
         while (true) {
             try {
                 Thread.sleep(CHECK_EVERY_MS);
@@ -385,10 +395,11 @@ public final class RemoteWorker {
                     if (run.hasStarted() && run.deadlineNanos != 0 && now - run.deadlineNanos > 0) {
                         run.stop(TaskEnd.Status.TIMED_OUT);
                     }
-                    long needed = run.task.getLease();
-                    if (run.hasStarted() && needed != 0 && !isHeld(needed)) {
+                    long taskLease = run.task.getLease(); // 0 if the task needs none
+                    if (run.hasStarted() && taskLease != 0 && !hasUsableLease(taskLease)) {
                         run.stop(TaskEnd.Status.LOST);
-                        if (needed != lease || now - leaseEndNanos > 0) {
+                        // Once the lease has been replaced or has ended, the task may already be running elsewhere.
+                        if (taskLease != lease || now - leaseEndNanos > 0) {
                             System.err.println("a task does not stop, and its lease is over: the JVM ends");
                             Runtime.getRuntime().halt(OUTLIVED_EXIT_CODE);
                         }
@@ -399,8 +410,8 @@ public final class RemoteWorker {
     }
 
     /** Returns whether this is the current lease, and more than a second of it is left. */
-    private boolean isHeld(long needed) {
-        return needed == lease && leaseEndNanos - System.nanoTime() > SECOND;
+    private boolean hasUsableLease(long taskLease) {
+        return taskLease == lease && leaseEndNanos - System.nanoTime() > SECOND;
     }
 
     private static void daemon(String name, long number, java.util.function.LongConsumer work) {
