@@ -6,7 +6,7 @@ Tasks run in *runners*, which are worker processes or remote workers. A runner l
 that are deployed together. Its *form* says how it runs tasks: one at a time, in threads or in an event loop. The
 runners with the same source and form are a *pool*.
 
-There is one queue for each handler and *kind*, a named subset of the handler's tasks. Each queue is in one of its
+Tasks are put into queues by handler and *kind*, a named subset of the handler's tasks. Each queue is in one of its
 pool's four *lanes*: CPU-bound or I/O-bound, and short or long. The queue's *label* names that lane, and is learned from
 measured runs. Tasks leave a lane in *batches*, each of which is sent to one slot of a runner.
 
