@@ -5,9 +5,10 @@ tested without a clock. If a node is unavailable, the next one is tried. After e
 exponential backoff, until the caller's deadline. Keys are reserved before a task is sent, so repeating an unanswered
 submit does not create a second task.
 
-A *key* is a task's integer ID. The client reserves keys from the cluster in *blocks*, and *draws* one for each task. An
-*order key* is unrelated: tasks that share one run in submit order, so none may be stored after an earlier one was
-refused.
+A *key* is a task's integer ID. The client reserves keys from the cluster in *blocks*, and *draws* one for each task.
+
+An *order key* is something else: a string that makes the tasks that share it run in the order of their submission. If
+one of them is refused, the client does not send the later ones, because they would run before it.
 """
 
 from __future__ import annotations
@@ -41,7 +42,8 @@ from quorate.executor.errors import ValueLost
 ATTEMPT_S = 5.0  # timeout per node; longer than an election, so that a healthy node is not skipped
 WAIT_SLICE_S = 5.0  # the longest that one Wait call blocks, as in the server
 BUSY_PAUSE_S = 0.2  # pause after a node had too many waiting calls to block
-BLOCK_SHOULD_LAST_S = 1.0  # blocks grow until they last this long, because submits stall during a reservation
+# Submits wait while keys are being reserved, so the block size grows until one block lasts this long.
+BLOCK_SHOULD_LAST_S = 1.0
 STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
@@ -92,12 +94,14 @@ class Conversation:
     ) -> Steps[list[Submitted]]:
         """Submit tasks and return their answers in order. Raises `Unavailable` or `Refused`.
 
-        Tasks without a key get one first, and `on_keys` is then called with all keys. Tasks that are answered with
-        "unavailable" are retried until the deadline, and then returned with that code. Those answered with
-        "resource-exhausted" are not retried, and neither are the later tasks with their order key.
+        Tasks without a key get one first. A task that is answered with "unavailable" is retried until the deadline, and
+        then returned with that code. A task that is answered with "resource-exhausted" is not retried.
 
-        Only the batcher of concurrent single submits passes `on_keys`. Its tasks come from separate callers, so in that
-        case the refusal of one does not affect the others.
+        Without `on_keys`, the tasks are one caller's sequence. When one is refused, the later tasks with its order key
+        fail too, unless they have already been answered.
+
+        With `on_keys`, the tasks are concurrent submits of separate callers that were batched together, so a refusal
+        affects no other task. `on_keys` is called with the keys of all tasks before any is sent.
         """
         deadline = self.clock() + timeout_s
         keyless_count = sum(not task.key for task in tasks)
@@ -110,9 +114,11 @@ class Conversation:
         pending = list(range(len(tasks)))  # the indexes of the tasks without a final answer
 
         def still_pending(done: set[int]) -> list[int]:
-            """Return `pending` without `done`, and without the tasks that fail because one of `done` was refused."""
+            """Return the indexes that remain to be sent, now that those in `done` have their final answers."""
             remaining = [index for index in pending if index not in done]
-            return remaining if on_keys else _fail_successors(tasks, keys, answers, done, remaining)
+            if on_keys:  # separate callers, whose tasks do not depend on each other
+                return remaining
+            return _fail_successors(tasks, keys, answers, done, remaining)
 
         while pending:
             batch = indexes_that_fit(tasks, pending)
@@ -203,7 +209,7 @@ class Conversation:
                 if one.state is TaskState.RETRYING or (one.state is TaskState.RUNNING and one.attempt > 1):
                     request = pb.ExplainRequest(key=one.key)
                     error = one.error or (yield from self.call("Explain", request, deadline)).error
-                    return error and f"; task {one.key} has failed and is being retried, last error: {error}"
+                    return f"; task {one.key} has failed and is being retried, last error: {error}" if error else ""
         return ""
 
     def cancel(self, keys: Sequence[int], is_forced: bool, timeout_s: float) -> Steps[list[Cancellation]]:
@@ -234,7 +240,8 @@ class Conversation:
         """Wait for a task's encoded result. Raises `TaskDead`, `ResultGone`, `WaitTimeout` or `Unavailable`."""
         deadline = self.clock() + timeout_s
         yield from self.wait([key], timeout_s)
-        # The result may arrive a little later. Wait for it until the deadline, but between 1 s and `RESULT_GRACE_S`.
+        # The task has finished, but its result may arrive a little later. Wait for it for the rest of the timeout, but
+        # for at least one second and at most `RESULT_GRACE_S`.
         grace_end = max(deadline, self.clock() + 1.0)
         grace_end = min(grace_end, self.clock() + RESULT_GRACE_S)
         gone_count = 0  # how many answers said that the result has expired
@@ -299,8 +306,8 @@ class Conversation:
         addresses are wrong or the cluster is not running.
         """
         pause_s, started_at = PAUSE_FIRST_S, self.clock()
-        failures = refusals = 0  # `refusals` counts the failures in which nothing listened at the address
-        last: Unavailable | None = None
+        failures = refused_connections = 0
+        last_error: Unavailable | None = None
         while True:
             address = self.last_asked = self.addresses[self._current % len(self.addresses)]
             left_s = max(deadline - self.clock(), 0.01)
@@ -309,17 +316,20 @@ class Conversation:
                 self._has_had_response = True
                 return answer
             except Unavailable as error:
-                refusals += isinstance(error, NobodyThere)
-                if last is None or self.clock() < deadline:  # an error caused by our own deadline is uninformative
-                    last = error
+                refused_connections += isinstance(error, NobodyThere)
+                # An error after the deadline is probably our own timeout, so an earlier error says more.
+                if last_error is None or self.clock() < deadline:
+                    last_error = error
             self._use_next_node()
             failures += 1
             is_unreachable = (
-                refusals == failures and not self._has_had_response and self.clock() - started_at >= STARTING_S
+                refused_connections == failures
+                and not self._has_had_response
+                and self.clock() - started_at >= STARTING_S
             )
             if is_unreachable or self.clock() >= deadline:
                 raise Unavailable(
-                    f"no node is available: check the addresses, or start the nodes; last error: {last}"
+                    f"no node is available: check the addresses, or start the nodes; last error: {last_error}"
                 ) from None
             if failures % len(self.addresses) == 0:  # every node has been tried once more
                 yield Pause(pause_s=max(min(pause_s, deadline - self.clock()), 0.0))
@@ -332,7 +342,11 @@ class Conversation:
 def _fail_successors(
     tasks: Sequence[NewTask], keys: Sequence[int], answers: list[Submitted | None], done: set[int], indexes: list[int]
 ) -> list[int]:
-    """Fail the tasks at `indexes` that would overtake a refused task among `done`, and return the other indexes."""
+    """Fail each pending task that comes after a refused task with the same order key, and return the other indexes.
+
+    `tasks`, `keys` and `answers` are parallel lists, and the failures are written to `answers`. `done` has the indexes
+    of the tasks that have just received their final answer, and `indexes` has those of the pending tasks.
+    """
     refused: dict[str, tuple[int, Submitted]] = {}  # by order key: the index and answer of its first refused task
     for index in sorted(done):
         if tasks[index].order_key and (answer := answers[index]) is not None and answer.error is not None:

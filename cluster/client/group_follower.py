@@ -4,8 +4,8 @@ The methods return *steps*: generators that yield requests and pauses, which the
 (`conversation.py`). A *key* is a task's integer ID. Keys are sent as *runs* of consecutive numbers, and a *part* is the
 runs of one request.
 
-Nodes count with set operations, so a query about 100,000 tasks takes a few milliseconds and a few numbers on the wire.
-While waiting, each query covers only the tasks that are still unfinished.
+Nodes count the tasks with set operations, so a query about 100,000 tasks takes a few milliseconds, and its messages
+stay small. While waiting, each query covers only the *open* tasks, those that have not finished yet.
 """
 
 from __future__ import annotations

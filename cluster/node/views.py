@@ -1,8 +1,9 @@
 """Builds the status reports ("views") that the API returns about this node and the cluster.
 
 The data comes from the *ledger* (the state that Raft replicates), the *executor* (which runs tasks in worker processes,
-its runners) and the *index* (this node's in-memory list of the unfinished tasks in its Kafka partitions). A *lane* is a
-class of tasks with similar cost, and a *label* is the lane that a node has measured for a handler.
+also called *runners*) and the *index* (this node's in-memory list of the unfinished tasks in its Kafka partitions). A
+*lane* is a class of tasks with similar cost. A *label* is the lane that a node has measured for a handler, or for a
+*kind*, a named subset of the handler's tasks.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ from quorate.executor import Executor, ExecutorStatistics
 
 RUNNING_MAX = 20  # running tasks that are listed individually
 REASONS_MAX = 500  # scheduling decisions that are listed
-# The work that is reported per delayed or parked (for example, paused) task: negligible, but not zero.
+# The run time that the backlog report assumes for a delayed or parked (for example, paused) task: tiny, but not zero.
 IDLE_S = 0.001
 LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
 BROKEN_STATES = ("failed", "refused")  # of handler sources, such as modules and plugins
@@ -206,7 +207,7 @@ class NodeViews:
         )
 
     def labels(self) -> list[LabelView]:
-        """List every node's labels. `routes` is true for those that name the lane that the cluster uses."""
+        """List every node's labels. `routes` is true if the cluster routes the handler's tasks to the label's lane."""
         rows = self._labels.rows
         routed = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
         return [

@@ -7,8 +7,12 @@ Blocking and asyncio clients share this logic, so it is written as generators (`
 run, a list of tasks to run as one batch, or a number of seconds to sleep. `drive` or `drive_awaited` does that, and
 sends the outcomes back.
 
-A handler may itself submit tasks. They are queued in the current `_RunScope` and run after the handler returns, so a
-long chain causes no deep recursion. If the handler waits for them, they run at that point instead.
+After each request, the client calls `take_due` to collect the tasks that have become due, and `run_submitted` to run
+them.
+
+The caller may itself be a handler that submits tasks. It is recognized by the `_RunScope` that is open while handlers
+run. Its tasks are queued in that scope and run after it returns, so a long chain causes no deep recursion. If the
+handler waits for them or asks for their state, they run at that point instead.
 """
 
 from __future__ import annotations
@@ -63,7 +67,11 @@ class TaskRuns:
         self._starting: set[int] = set()  # taken from the queue by a caller that is about to run them
 
     def take_due(self) -> list[int]:
-        """Return the keys to pass to `run_submitted`. Until they start, other threads treat them as running."""
+        """Return the keys that have become due in eager mode. The caller must pass them to `run_submitted`.
+
+        Unless the caller is a handler, which only queues them, the tasks are about to start. They count as running from
+        now on, so that another thread that waits for them does not give up in the meantime.
+        """
         with self._lock:
             keys = self._cluster.tasks.take_due() if self.at_once else []
             if _current_scope() is None:
@@ -71,7 +79,7 @@ class TaskRuns:
             return keys
 
     def run_submitted(self, keys: Sequence[int]) -> Steps[None]:
-        """Run the keys from `take_due`. Inside a handler they run after it."""
+        """Run the keys from `take_due`. If the caller is a handler, queue them to run after it has returned."""
         scope = _current_scope()
         if scope is not None:
             scope.queued.extend(keys)
@@ -83,7 +91,7 @@ class TaskRuns:
                 self._starting.difference_update(keys)
 
     def run_if_in_handler(self, keys: Sequence[int]) -> Steps[None]:
-        """Run these tasks if the caller is a handler, which may have submitted them and now asks for their state."""
+        """Run these tasks now if the caller is a handler, whose tasks would otherwise stay queued until it returns."""
         if _current_scope() is not None:
             yield from self._run_each(keys)
 
@@ -186,7 +194,7 @@ class TaskRuns:
     def _run(self, key: int, scope: _RunScope, early: bool) -> Steps[None]:
         """Run all attempts of a task, except for retries that the handler asked to delay.
 
-        A batch handler also receives the tasks that would run later and fit into the batch.
+        If the task has a batch handler, the queued tasks that fit into the same batch run with it.
         """
         tasks = self._cluster.tasks
         while True:
@@ -198,32 +206,7 @@ class TaskRuns:
                 pending = {
                     task_key: task for task_key in batch or [key] if (task := tasks.begin_attempt(task_key)) is not None
                 }
-            # `pending` has each task's next step: its run, or first a check of whether an earlier run took effect.
-            while pending:
-                # A check has its own handler name and runs alone, as does a task without a batch handler. If there is
-                # no such step, `single_key` is None and all pending tasks run as one batch.
-                single_key = next(
-                    (task_key for task_key, task in pending.items() if not batch or task.handler != handler), None
-                )
-                keys_to_run = list(pending) if single_key is None else [single_key]
-                in_progress = list(pending)
-                scope.running.update(in_progress)
-                try:
-                    outcomes = yield list(pending.values()) if single_key is None else pending[single_key]
-                    assert outcomes is not None
-                except BaseException:
-                    with self._lock:
-                        for task_key in in_progress:
-                            tasks.abort_attempt(task_key)
-                    raise
-                finally:
-                    scope.running.difference_update(in_progress)
-                with self._lock:
-                    # `finish_step` returns the task's next step, or None if its attempt is over.
-                    next_steps = pending | dict(
-                        zip(keys_to_run, map(tasks.finish_step, keys_to_run, outcomes), strict=True)
-                    )
-                pending = {task_key: task for task_key, task in next_steps.items() if task is not None}
+            yield from self._run_attempts(pending, handler if batch else None, scope)
             with self._lock:
                 for status in map(tasks.status, batch or [key]):
                     if status.state is TaskState.DEAD:  # pytest shows the log of a failing test
@@ -232,6 +215,34 @@ class TaskRuns:
                 if self.at_once:
                     scope.queued.extend(tasks.take_due())
             early = False  # a retry must be due
+
+    def _run_attempts(self, pending: dict[int, Task], batch_handler: str | None, scope: _RunScope) -> Steps[None]:
+        """Finish one attempt of each task. `batch_handler` is the name of their handler if it takes batches.
+
+        An attempt may take several calls: the handler can be preceded by its *check*, a function that reports whether
+        an earlier attempt took effect. `pending` has the next call of each task, by key.
+        """
+        tasks = self._cluster.tasks
+        while pending:
+            # Only calls of the batch handler run together. Checks, which have their own handler names, run alone.
+            single_key = next((key for key, task in pending.items() if task.handler != batch_handler), None)
+            pending_keys = list(pending)
+            called_keys = pending_keys if single_key is None else [single_key]
+            scope.running.update(pending_keys)
+            try:
+                outcomes = yield list(pending.values()) if single_key is None else pending[single_key]
+                assert outcomes is not None
+            except BaseException:
+                with self._lock:
+                    for key in pending_keys:
+                        tasks.abort_attempt(key)
+                raise
+            finally:
+                scope.running.difference_update(pending_keys)
+            with self._lock:
+                # `finish_step` returns the task's next call, or None if its attempt is over.
+                next_calls = dict(zip(called_keys, map(tasks.finish_step, called_keys, outcomes), strict=True))
+            pending = {key: task for key, task in (pending | next_calls).items() if task is not None}
 
 
 def _current_scope() -> _RunScope | None:

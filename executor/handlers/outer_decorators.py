@@ -50,6 +50,7 @@ def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
             f"with a {type(outer).__name__} object, and tasks would bypass it; put @handler first, or declare a "
             "separate function as the handler"
         )
+    # The wrapper may have another signature. A batch handler keeps the parameters with which it was declared.
     parameters = parameters_of(outer) if declared.declaration.batch is None else declared.declaration.parameters
     declaration = replace(declared.declaration, is_async=inspect.iscoroutinefunction(outer), parameters=parameters)
     return replace(declared, function=outer, declaration=declaration)

@@ -46,8 +46,8 @@ class HandlerUse:
         """Return how many more tasks of this queue may start now."""
         if self.is_paused or (self.rate is not None and self.tokens < 1):
             return 0
-        # A batch handler waits while its batch is filling. The many small calls that retry a failed batch (`alone`) run
-        # one at a time, so that they cannot take all slots.
+        # A batch handler waits while it gathers tasks for its next call. A failed call is retried as many small calls,
+        # in a queue with `alone` set. Those start only while no other is running, so that they cannot take all slots.
         if queue.batching is not None and (queue.is_gathering or (queue.alone and queue.batches)):
             return 0
         if queue.form is Form.PROCESS:

@@ -1,4 +1,4 @@
-"""Loads and unloads sources as the files in the plugin directory change.
+"""Loads and unloads plugins as the files in the plugin directory change.
 
 A *plugin* is a Python module, package, zip file or wheel that declares handlers. The *store* keeps an immutable copy of
 each version, and a *source* describes such a copy to the executor, whose workers import it.

@@ -20,12 +20,13 @@ from typing import Any
 
 from quorate.executor.encoding.payload import DEPTH_MAX, PAYLOAD_BYTES_MAX
 
-# Not every iterator: reading a returned database cursor or file could fail a task whose work is complete.
+# Only these iterators are consumed. Reading others, such as a database cursor or a file, could fail a task whose work
+# is complete.
 _LAZY_ITERATORS = (Generator, map, filter, starmap)
 # The types of ordinary results, which are returned without further inspection.
 _DATA = frozenset({type(None), bool, int, float, str, bytes, list, tuple, dict})
 _ITEMS_KEPT_MAX = PAYLOAD_BYTES_MAX  # more items cannot fit into a result, which is then reported as too large
-# Like a function, a return value of one of these types is work that nothing has called.
+# A handler that returns one of these, or a function, has prepared a call but never made it.
 _NEVER_CALLED = (partial, contextlib.ContextDecorator, contextlib.AsyncContextDecorator)
 
 _thread = threading.local()

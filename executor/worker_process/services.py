@@ -22,7 +22,7 @@ from quorate.executor.worker_process.reporting.output import Output
 from quorate.executor.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.worker_process.side_thread import SideThread
 
-IMPORT_S = 60.0  # the import of a submitted function counts as run time only after this long
+IMPORT_S = 60.0  # how long importing a submitted function may take before it counts toward the task's run time
 
 NumberedTasks = tuple[int, list[list[Any]]]  # number of the first task, and the fields of each
 

@@ -54,8 +54,10 @@ class WorkerForm(Protocol):
 class SideThread:
     """The thread that serves the control socket.
 
-    `probe_s` estimates the wait for the GIL: how much the last probe overslept, excluding its wait for a core. `failed`
-    is called when the node reports a run whose process died, and must not block.
+    Before each heartbeat, the thread *probes* the contention for the GIL: it sleeps briefly, and measures how late it
+    wakes up. `probe_s` is the last such delay, without the time spent waiting for a CPU core.
+
+    `failed` is called when the node reports that the process of a task has died. It must not block.
     """
 
     def __init__(self, control: socket.socket, failed: Callable[[Failure], None]) -> None:

@@ -1,7 +1,7 @@
 """Submits a task by name: turns a Celery call into the task that the cluster stores.
 
-The cluster identifies a task by an integer *key*. The ID that the application sees is made of that key and, in UUID
-form, a random *salt*.
+The cluster identifies a task by an integer *key*. The application sees either that key, or a UUID that is made of the
+key and a random *salt*, depending on its settings.
 """
 
 from __future__ import annotations
@@ -112,10 +112,10 @@ def submit_retry(app: Application, request: Request, retry: Retry, priority: obj
 class NamedTask:
     """A task that this program knows only by name. It can be submitted but not run."""
 
+    is_eager = False
+
     def __init__(self, app: Application, name: str) -> None:
         self.app, self.name = app, name
-
-    is_eager = False
 
     def new_task(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]) -> NewTask:
         return new_task(self.app, self.name, args, kwargs, options)

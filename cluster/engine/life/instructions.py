@@ -1,13 +1,18 @@
 """The instructions that `TaskLife`, the state machine for claimed tasks, returns to the code that performs its I/O.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *check* is a handler's function that reports whether an earlier attempt took effect.
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* the
+right to run one attempt of a task, and a *mark* records the key as *executed*: finished, with any outcome. A session is
+a node's membership of the cluster, which lasts as long as the node renews its *lease*. A *check* is a handler's
+function that reports whether an earlier attempt took effect.
 
-The guarantees depend on each instruction being carried out as documented. The caller answers it with the event that its
-docstring names, for each of its keys. `TaskLife` does nothing with a key until then, so an unanswered instruction
-stalls the task but cannot violate a guarantee. Instructions from several events may be batched, as long as those of
-each key stay in order.
+The caller answers each instruction with the event that its docstring names, for each of its keys. `TaskLife` does
+nothing with a key until then, so an unanswered instruction stalls the task but cannot violate a delivery guarantee.
+The guarantees do depend on each instruction being carried out as documented. Instructions from several events may be
+batched, as long as those of each key stay in order.
+
+`Claim`, `Fail`, `Release` and `Doubt` are calls to the ledger, whose answers can be lost. Each call has an ID. Repeat
+the call with the same ID until its answer is known, so that the ledger does not apply it twice. If the session was
+closed in the meantime, make the call again in the node's next session.
 """
 
 from __future__ import annotations
@@ -26,11 +31,13 @@ Pair = tuple[int, int]  # a key and an attempt number
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """Claim these `(key, after)` pairs, and answer with `ClaimAnswered`. `after` is the last failed attempt, or 0.
+    """Claim the next attempt of each task, and answer with `ClaimAnswered`.
 
-    Repeat the call under its ID until the answer is known. If the session was closed, call again in the next session.
-    If the ledger has forgotten the ID, a new call finds the key HELD by this session. That attempt never started, and
-    `TaskLife` releases it.
+    Each pair is `(key, after)`, where `after` is the number of the task's last failed attempt, or 0.
+
+    The ledger may forget a call's ID before the answer arrives. Make a new call then. If the first call was granted,
+    the new one finds that this session already holds the key. `TaskLife` releases that claim, since nothing ran under
+    it.
     """
 
     pairs: Sequence[Pair]
@@ -40,10 +47,15 @@ class Claim:
 class Run:
     """Run these tasks, and answer with `RunsSucceeded` or `RunsEnded`.
 
-    No task may start after the lease of `session` may have ended; it is RETURNED instead. The batch carries that
-    deadline, and the worker checks its clock immediately before each start. If the node has a new session by now, the
-    deadline counts as passed, whatever the new lease. A worker that has lost contact with its node exits at the
-    deadline. Workers send each outcome immediately, so that it survives their death.
+    Once the lease of `session` has ended, another node may claim the tasks. The batch therefore carries the time until
+    which the lease is certain to last, and these rules apply:
+
+    - The worker checks its clock immediately before each start. After the deadline, the task does not start, and is
+      reported as `Ending.RETURNED`.
+    - If the node has a new session by now, the deadline counts as passed. The new session's lease does not extend it.
+    - A worker that has lost contact with its node exits at the deadline.
+
+    Workers send each outcome immediately, so that it is not lost if they die.
     """
 
     tasks: Sequence[Task]
@@ -54,8 +66,11 @@ class Run:
 class Check:
     """Run the checks of these tasks in a worker, with a timeout, and answer with `CheckAnswered`.
 
-    Any failure of a check is UNKNOWN. A task's `attempt` is that of the current claim, and the check concerns the
-    earlier attempts. `seq` is the claimed key, whereas `key` may be that of the dead task that is being retried.
+    If a check fails in any way, its answer is "unknown". `Task.attempt` is the number of the attempt that has just been
+    claimed, and the check asks about the attempts before it.
+
+    `Task.seq` is the claimed key, and `Task.key` is the key that the check asks about. They differ if an operator has
+    retried a dead-lettered task under a new key, because the check must then ask about the original task.
     """
 
     tasks: Sequence[Task]
@@ -84,12 +99,16 @@ class StoreResults:
 class StoreRetry:
     """Write the record of the next attempt, retrying until all in-sync replicas have it, and answer with `WriteAcked`.
 
-    The record is a copy with `after` set to `attempt`, due in `after_s`, and with this attempt added to its history.
-    The failure counts under `rule` if `is_counted`, and uses no attempt otherwise. `deaths` replaces the record's count
-    of the node deaths that the task may have caused.
+    The new record is a copy of the current one that follows `attempt` and has that attempt in its history. `Fail` is
+    issued only after `WriteAcked`. In the opposite order, a crash between the two would lose the task.
 
-
-    `Fail` follows only after `WriteAcked`. In the opposite order, a crash between the two would lose the task.
+    Attributes:
+        attempt: The number of the attempt that has ended.
+        after_s: The delay until the retry is due.
+        is_counted: Whether the failure counts toward the task's retry limit.
+        rule: The rule of the handler's retry policy under which the failure is counted.
+        deaths: The new record's count of the node deaths that the task may have caused.
+        next_arguments: The arguments of the retry, or None to keep the current ones.
     """
 
     key: int
@@ -99,7 +118,7 @@ class StoreRetry:
     error: str
     rule: str = ""
     deaths: int = 0
-    next_arguments: bytes | None = None  # replace the arguments in the copy
+    next_arguments: bytes | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,7 +141,8 @@ class StoreDead:
 class MarkClaimed:
     """Mark these `(key, attempt)` pairs, and answer with `MarkAnswered`.
 
-    Propose the marks until a quorum commits them. The attempt identifies the claim, so a later session may do so.
+    Propose the marks until a quorum commits them. The attempt number identifies the claim, so the node can still
+    propose them after it has opened a new session.
     """
 
     pairs: Sequence[Pair]
@@ -141,9 +161,8 @@ class MarkUnclaimed:
 class Fail:
     """End the claims of these failed `(key, attempt)` pairs, and answer with `FailAnswered`.
 
-    Repeat the call under its ID until the answer is known, or make a new call. A new call returns False for a claim
-    that has already ended, and `TaskLife` then claims the key again to learn its state. If the session was closed,
-    call again in the next session.
+    It is also safe to repeat this call with a new ID. If the first call has already ended a claim, the second returns
+    False for it, and `TaskLife` then claims the key again to learn its state.
     """
 
     pairs: Sequence[Pair]
@@ -151,7 +170,10 @@ class Fail:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Release:
-    """Release `(key, attempt)` claims that never started, and answer with `ReleaseAnswered`. Repeat like `Fail`."""
+    """Release `(key, attempt)` claims that never started, and answer with `ReleaseAnswered`.
+
+    Like `Fail`, this call may be repeated with a new ID.
+    """
 
     pairs: Sequence[Pair]
 
@@ -160,7 +182,7 @@ class Release:
 class Doubt:
     """Leave it to an operator whether a task took effect, and answer with `DoubtAnswered`.
 
-    Repeat like `Fail`. `why` is the check's last message.
+    Like `Fail`, this call may be repeated with a new ID. `why` is the check's last message.
     """
 
     key: int

@@ -1,13 +1,23 @@
-"""The individual steps that `TaskLife` takes with a claimed task: calls to the ledger, the executor and Kafka.
+"""The individual steps of `TaskLife`, the state machine for claimed tasks: calls to the ledger, the executor and Kafka.
 
 Each step leaves the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the
 steps.
 
-`TaskLife` is the state machine for claimed tasks. A *key* is a task's integer ID. The *ledger* is the state that Raft
-replicates. There, a *claim* gives one *session* (a node's leased membership) the right to run a key, and a *mark*
-records the key as *executed*: finished, with any outcome. A *check* is a handler's function that reports whether an
-earlier attempt took effect. A *suspect* is a task that may have killed its node. A record is *completed* when its
-offset may be committed, and *given back* when it is to be dispatched again.
+A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
+node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
+outcome. A *check* is a handler's function that reports whether an earlier attempt took effect.
+
+A task arrives as a Kafka record, and each retry is a new record. `record.after` is the number of the failed attempt
+that the record follows, or 0. Further records of a key that arrive while one is being handled wait in
+`task.duplicates`. A record is *completed* when its offset may be committed, and *given back* when it is to be
+dispatched again.
+
+The steps depend on these conditions of a task:
+
+- `is_unwanted`: It is being cancelled.
+- `is_recovered`: Its previous attempt ended without a recorded outcome, usually because its node died.
+- `is_resolved`: An operator has confirmed that no earlier attempt took effect.
+- `record.is_suspect`: It was in flight during so many node deaths that it may be their cause.
 """
 
 from __future__ import annotations
@@ -33,7 +43,11 @@ class Steps:
     # -- ledger steps
 
     def claim(self, task: ClaimedTask) -> None:
-        """Ask the ledger for the key. A suspect first waits for its turn, unless it is cancelled and will not run."""
+        """Ask the ledger for a claim on the task.
+
+        A suspect could kill this node too, so it is queued until `isolation` admits it. One that is being cancelled
+        will not run, and so need not wait.
+        """
         isolation = self._store.isolation
         if task.record.is_suspect and task.key not in isolation.admitted and not task.is_unwanted:
             task.state = State.SUSPECTED
@@ -43,7 +57,10 @@ class Steps:
         self.out.claims.append((task.key, task.record.after))
 
     def claim_again(self, task: ClaimedTask) -> None:
-        """Claim an unfinished task that has lost its claim, or give it back if it is leaving this node."""
+        """Claim an unfinished task that has lost its claim.
+
+        If the node is stopping or has lost the task's partition, give the task back instead.
+        """
         task.unknown_answers = 0
         task.is_recovered = task.is_resolved = False
         if self._store.is_leaving(task):
@@ -54,8 +71,9 @@ class Steps:
     def release(self, task: ClaimedTask) -> None:
         """Release the claim. Call this only if the current attempt has not started."""
         if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:
-            # This claim took the key over from a dead session. After a release, the next claim would be such a recovery
-            # too, and would count as one more node death. So store an uncounted retry instead.
+            # This claim took the task over from a dead node. If it were released, the ledger would report the next
+            # claim as a takeover too, and the task would be blamed for a second death. So end this attempt with a retry
+            # that does not count toward the retry limit.
             deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
             self.store_retry(
                 task, 0.0, "its node died, and the node that recovered it could not start it", rule=None, deaths=deaths
@@ -93,7 +111,8 @@ class Steps:
 
     def stop(self, task: ClaimedTask) -> None:
         """Stop the run, unless it has already been told to stop or has ended."""
-        if not (task.is_stopped or task.pending is not None):
+        has_ended = task.pending is not None  # `pending` holds an outcome until the run's claim is answered
+        if not (task.is_stopped or has_ended):
             task.is_stopped = True
             self.out.stops.append(task.key)
 
@@ -106,12 +125,16 @@ class Steps:
             self.check(task)
 
     def check(self, task: ClaimedTask) -> None:
-        """Run the check. For a retry of a dead task, the first check asks about the dead task's key."""
+        """Run the check.
+
+        An operator can retry a dead-lettered task under a new key, and `record.retry_of` is then the original key.
+        Until the new task may have run itself, the check asks about the original.
+        """
         task.state = State.CHECKING
         run = _run_of(task, lease=0, expires_ms=0)
-        self.out.checks.append(
-            run if task.may_have_run or not task.record.retry_of else run._replace(key=task.record.retry_of)
-        )
+        if not task.may_have_run and task.record.retry_of:
+            run = run._replace(key=task.record.retry_of)
+        self.out.checks.append(run)
 
     # -- Kafka steps
 
@@ -129,7 +152,11 @@ class Steps:
         next_arguments: bytes | None = None,
         deaths: int = 0,
     ) -> None:
-        """Store a retry, uncounted if `rule` is None. A run without a claim is attempt 1."""
+        """Write the record of the next attempt, which is due in `after_s`.
+
+        `rule` is the retry rule under which the failure counts toward the retry limit, or None if it does not count. A
+        run without a claim has no attempt number, and is recorded as attempt 1.
+        """
         task.state = State.STORING_RETRY
         self.out.unbatched.append(
             StoreRetry(
@@ -192,7 +219,7 @@ class Steps:
             self._claim_next_duplicate(task.duplicates)
 
     def requeue(self, task: ClaimedTask) -> None:
-        """Let a task that holds no claim wait for a worker again. One that is being cancelled is claimed and marked."""
+        """Return a task that holds no claim to its queue, or claim it to mark it if it is being cancelled."""
         if task.is_unwanted:
             self.claim_again(task)
         else:

@@ -22,7 +22,10 @@ _VIEW_FIELDS = [one.name for one in fields(UnfinishedView)]
 
 
 class OpenPart(NamedTuple):
-    """The first matching offsets of one partition after the cursor. `name` identifies the partition in cursors."""
+    """One partition's part of a page: the offsets of its first waiting tasks after the cursor that match the query.
+
+    `name` identifies the partition in cursors.
+    """
 
     name: str
     offsets: Sequence[int]
@@ -37,7 +40,7 @@ class Reply(NamedTuple):
         parts: For waiting tasks, the unfinished offsets in its partitions.
         running_keys: For waiting tasks, the keys that are running on the node and so must not be listed.
         tasks: For running tasks, the first ones after the cursor.
-        stop: The first position that did not fit into `tasks`, or None.
+        stop: The position in the list of the first running task that did not fit into `tasks`, or None if all fit.
     """
 
     owned: Sequence[int] = ()
@@ -60,7 +63,7 @@ def decode_message(data: bytes) -> tuple[int, Query | Reply] | None:
     try:
         match msgpack.unpackb(data[len(MAGIC) :]):
             case ["Query", int(number), str(state), str(handler), str(tenant), bool(args), str(cursor), int(limit), *_]:
-                # `Query.of` would hash the tenant, which is a digest already.
+                # `Query.of` hashes the tenant. This one is hashed already, so it is set afterward.
                 return number, Query.of(state, handler, "", args, cursor, limit)._replace(tenant=tenant)
             case ["Reply", int(number), list(owned), list(parts), list(keys), list(tasks), stop, *_]:
                 return number, Reply(

@@ -1,15 +1,18 @@
-"""The replicated table of schedules, their decided fire times, and the firings that are not stored in Kafka yet.
+"""The table of schedules and their progress, which is part of the *ledger*, the state that Raft replicates.
 
-A *firing* is one occurrence of a schedule, which creates one task. A *key* is that task's integer ID. The ledger (the
-state that Raft replicates) calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to
-restore one. The functions after the class build the commands.
+A schedule is either recurring, or *one-time*, in which case it has an `at_ms`. A *fire time* is a time at which it is
+due. A *firing* is the task that is created for one fire time, identified by its *key*, an integer ID.
 
-Each fire time is decided exactly once, in order: it gets a key or is skipped. A decision names its predecessor
-(`after_ms`) and is refused unless that is the newest decision, so a leader change neither loses nor duplicates a
-firing. A firing is *open* until a node confirms that Kafka has acknowledged its record. A leader that finds an open
-firing stores it again under the same key.
+A firing takes two commands, so that a change of leader neither loses nor duplicates it:
 
-Rows are immutable, and only the Raft thread changes the mapping that holds them.
+1. With "fire", the leader *decides* the fire times that have come: each either gets a key or is skipped. A schedule's
+   `decided_ms` is the time up to which this has been done. The command includes the `decided_ms` that the leader saw,
+   and is refused if that has changed, so no fire time is decided twice. The new firings are *open*.
+2. With "confirm", a node reports that Kafka has acknowledged the tasks, which closes the firings. A leader that finds
+   an open firing stores its task again under the same key.
+
+The ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one. The
+functions after the class build the commands. States are immutable, and only the Raft thread replaces them.
 """
 
 from __future__ import annotations
@@ -38,9 +41,9 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Overlap, Schedule
 from quorate.consensus import CommandRefused, Context
 
-OPCODE = 67
+OPCODE = 67  # the first item of every command for this table
 SCHEDULES_MAX = 10_000  # 40 MB with the longest arguments, 5 MB with usual ones
-PIECE_ROWS = 256
+PIECE_ROWS = 256  # schedules per piece of a snapshot
 
 
 class SchedulesTable:
@@ -55,7 +58,8 @@ class SchedulesTable:
 
     def __init__(self, on_change: Callable[[], None] = lambda: None, *, schedules_max: int = SCHEDULES_MAX) -> None:
         self._states: dict[str, ScheduleState] = {}
-        self._number = 0  # of the most recently added or replaced schedule
+        # Each added or replaced schedule gets the next number, so that a decision about an older version is refused.
+        self._number = 0
         self._on_change, self._schedules_max = on_change, schedules_max
 
     def states(self) -> dict[str, ScheduleState]:
@@ -100,18 +104,22 @@ class SchedulesTable:
         if before is None:
             self._evict_if_full()
         self._number += 1
-        first_ms = 0 if schedule.at_ms else now_ms  # a one-time schedule is due even if its time has passed
+        # The fire times after `start_ms` are still to be decided. A recurring schedule starts now, whereas a one-time
+        # schedule fires even if its time has passed.
+        is_one_time = bool(schedule.at_ms)
+        start_ms = 0 if is_one_time else now_ms
         fresh = ScheduleState(
-            schedule=schedule, number=self._number, who=who, added_ms=now_ms, changed_ms=now_ms, decided_ms=first_ms
+            schedule=schedule, number=self._number, who=who, added_ms=now_ms, changed_ms=now_ms, decided_ms=start_ms
         )
         if before is not None:
-            # A replacement keeps the schedule's progress. If its fire times differ, they start from now.
+            # A replacement with the same fire times continues where the old schedule was. One with other fire times
+            # starts like a new schedule, except that a recurring one never goes back before `decided_ms`.
             has_same_times = times_of(before.schedule) == times_of(schedule)
-            decided_ms = first_ms if schedule.at_ms else max(now_ms, before.decided_ms)
+            restart_ms = start_ms if is_one_time else max(start_ms, before.decided_ms)
             fresh = replace(
                 fresh,
                 added_ms=before.added_ms if has_same_times else now_ms,
-                decided_ms=before.decided_ms if has_same_times else decided_ms,
+                decided_ms=before.decided_ms if has_same_times else restart_ms,
                 is_paused=before.is_paused,
                 fired=before.fired,
                 last=before.last,
@@ -161,9 +169,9 @@ class SchedulesTable:
     ) -> bool:
         """Record the decision on all fire times up to `through_ms`, and open their firings."""
         times = [state.decided_ms, *(one.time_ms for one in firings)]
-        if any(later <= sooner for sooner, later in pairwise(times)) or not (
-            times[-1] <= through_ms <= TIME_MS_MAX and state.decided_ms < through_ms
-        ):
+        are_ascending = all(sooner < later for sooner, later in pairwise(times))
+        is_valid_end = times[-1] <= through_ms <= TIME_MS_MAX and state.decided_ms < through_ms
+        if not (are_ascending and is_valid_end):
             raise CommandRefused("fire times do not rise")
         _check_keys([one.key for one in firings], context)
         self._check_open_limit(state, len(firings))
@@ -260,7 +268,11 @@ def fire(state: ScheduleState, through_ms: int, firings: Sequence[Firing], skipp
 
 
 def overtake(state: ScheduleState) -> list[Any]:
-    """Return a command that fires nothing, but invalidates any decision on `state` that is still in flight."""
+    """Return a command that fires nothing, but advances `decided_ms` by one millisecond.
+
+    Any "fire" command that was built from `state` and is applied later is then refused. This is used after a pause,
+    which the leader may not have seen yet.
+    """
     return fire(state, state.decided_ms + 1, (), None)
 
 
@@ -270,6 +282,7 @@ def confirm(name: str, keys: Sequence[int]) -> list[Any]:
 
 
 def _check_keys(keys: Sequence[int], context: Context) -> None:
+    """Raise `CommandRefused` unless the keys are distinct and the ledger has issued them."""
     if any(not 0 < key < context.blocks.next_key for key in keys) or len(set(keys)) < len(keys):
         raise CommandRefused("a firing needs a key of its own that was handed out")
 
@@ -280,6 +293,7 @@ def times_of(schedule: Schedule) -> tuple[object, ...]:
 
 
 def _content(row: list[Any]) -> Schedule:
+    """Decode the schedule in an "add" command. Raises `CommandRefused` if it is malformed."""
     try:
         return read_schedule(row)
     except ValueError as error:
@@ -287,6 +301,7 @@ def _content(row: list[Any]) -> Schedule:
 
 
 def _text(who: str) -> str:
+    """Return a string from a command unchanged. Raises `CommandRefused` if it is too long."""
     if len(who) > TEXT_CHARACTERS_MAX:
         raise CommandRefused(f"a text of a schedule has more than {TEXT_CHARACTERS_MAX} characters")
     return who
@@ -310,6 +325,7 @@ def _firings(flat: list[Any]) -> tuple[Firing, ...]:
 
 
 def _pieces(number: int, states: Sequence[ScheduleState]) -> Iterator[bytes]:
+    """Yield the pieces of a snapshot: first the last schedule number that was assigned, and then the states."""
     yield bytes(msgpack.packb(number))
     for start in range(0, len(states), PIECE_ROWS):
         yield bytes(msgpack.packb([state_row(state) for state in states[start : start + PIECE_ROWS]]))

@@ -2,18 +2,21 @@
 
 A *delay tier* is a Kafka topic in which every record waits equally long. When a record's wait ends, `DelayFlow` decides
 what happens to it, and this thread carries that out. Usually the record *moves* to a shorter tier or to the task topic.
-To save that round trip, a short task that is due is instead *offered* to the *sink*, the thread that starts this node's
-tasks. The sink later reports each offered task as complete, or gives it back.
+
+To save that round trip through Kafka, a short task that is due is instead *offered* to the *sink*, the thread that
+starts this node's tasks. The sink later reports the task as complete, or gives it back to be moved. Until then, the
+tier's offset cannot be committed past the task. So if it runs for too long, the offer is *revoked*: the sink *claims*
+the running task, and its record moves to the task topic. A claim is an entry in the *ledger*, the state that Raft
+replicates, that keeps other nodes from starting the task.
 
 The thread sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's wall clock.
 
-Partitions are assigned through the *ledger*, the state that Raft replicates, and not by Kafka's consumer groups. A
-*grant* for number N gives this node partition N of every tier. When a grant is marked as leaving, the thread performs a
-*handover* to the next owner:
+Partitions are assigned through the ledger, and not by Kafka's consumer groups. A *grant* for number N gives this node
+partition N of every tier. Its `epoch` increases with each new owner, and `is_clean` says whether the previous owner
+handed over gracefully. When a grant is marked as leaving, the thread performs a *handover* to the next owner:
 
 1. It stops passing on the partition's tasks.
-2. It has the sink *claim* the offered tasks that are still running. A claim is an entry in the ledger that keeps other
-   nodes from starting a task. Their records then move to the task topic.
+2. It revokes the offers of the tasks that are still running.
 3. It commits the offsets and reports the grant as *released*. The next owner reads the remaining records.
 """
 
@@ -92,7 +95,7 @@ class DueTaskSink(Protocol):
 
 
 class Delayer:
-    """The `delay` thread. The partition keeper gives it grants through `assign`, and polls `has_released`.
+    """The `delay` thread. `PartitionKeeper` gives it grants through `assign`, and polls `has_released`.
 
     Args:
         kafka: How to reach the brokers.
@@ -101,7 +104,7 @@ class Delayer:
         keys: The ledger, of which only the local replica is read.
         sink: Receives short tasks that are due.
         name: The Kafka client ID.
-        lane_for: Returns the current lane of a handler and kind.
+        lane_for: Returns the lane (cost class, such as "cpu-short") of a handler and kind (a subset of its tasks).
         flushes: Delays a commit until the ledger has the outcomes of the committed tasks on disk.
         failed: Called if the thread dies.
         wall_s: The clock by which tasks are due.
@@ -135,10 +138,12 @@ class Delayer:
         self._offered = DueRuns()  # the tasks that were offered to the sink and have not come back
         self._truncation = TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())
+        # Writes the moved records, and sends each again until Kafka acknowledges it or it is no longer wanted.
         self._moves: ReliableStore[Move] = ReliableStore(
             producer, lambda: None, lambda move, index: self._delay_flow.is_wanted(move.records[index])
         )
-        self._callbacks: deque[Callable[[], None]] = deque()  # filled by other threads, one per offered record at most
+        # Other threads queue the sink's reports here, and this thread runs them. The number of offers bounds its size.
+        self._callbacks: deque[Callable[[], None]] = deque()
         # By partition number. `assign` sets the new grants, and this thread then applies them.
         self._new_grants: Mapping[int, Grant] = {}
         self._grants: Mapping[int, Grant] = {}
@@ -179,7 +184,11 @@ class Delayer:
         self._callbacks.append(lambda: self._delay_flow.ran(self._offered.end(origin, offsets)))
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None:
-        """Return offered tasks, so that they move to the task topic. Any thread may call this."""
+        """Return offered tasks, so that they move to the task topic. Any thread may call this.
+
+        `was_dispatched` means that the node had accepted the tasks. They may have started, so they must be claimed
+        before they run again.
+        """
         self._callbacks.append(partial(self._requeue, origin, offsets, was_dispatched))
 
     def _run(self) -> None:
@@ -244,7 +253,8 @@ class Delayer:
         first = self._consumer.poll(wait_s)
         if jumped_s := self._clock.jumped_s(self._wall_s(), time.monotonic()):
             log.warning("clock_jumped by_s=%.3f: delayed tasks now follow the new system time", jumped_s)
-        # Handle due tasks before the new records, which may take long to read. Wait if the grants have changed.
+        # Pass on the due tasks before reading the new records, which may take long. If the grants have changed, skip
+        # this until they are applied, because the tasks may belong to another node by now.
         may_tick = self._new_grants == self._grants and time.monotonic() >= self._next_tick
         if may_tick and (instructions := self._delay_flow.tick(self._now_ms())):
             self._next_tick = time.monotonic() + TICK_INTERVAL_S
@@ -284,6 +294,7 @@ class Delayer:
             if self._truncation.is_truncated(partition, offset, message.leader_epoch()):
                 log.warning("log_became_shorter topic=%s partition=%d offset=%d", topic, number, offset)
                 former = self._partitions[partition]
+                # The records collected so far were read before the truncation, so they belong to the former assignment.
                 self._execute(self._delay_flow.read(former, groups.pop(partition, []), self._now_ms()))
                 self._to_delete.pop(partition, None)
                 self._delay_flow.truncated(former, self._new_assignment(partition), self._now_ms())
@@ -315,7 +326,8 @@ class Delayer:
         for records in by_partition.values():
             origin = self._offered.begin(run.queue, records, now)
             _, offsets, keys, values = zip(*records, strict=True)
-            # The sink claims the tasks below this offset: all of them if a previous owner may have died running them.
+            # If the previous owner died, it may have been running these tasks, so each must be claimed before it runs.
+            # The sink does that for the offsets below `suspect_below`.
             suspect_below = ABOVE_ALL_OFFSETS if run.is_taken_over else 0
             self._sink.offer_due(RawRecords(origin, keys, values, offsets, suspect_below=suspect_below))
 
@@ -327,10 +339,15 @@ class Delayer:
         self._execute(self._delay_flow.requeue(origin.queue, records))
 
     def _revoke_slow_runs(self, now: float) -> None:
-        """Revoke offered tasks that are slow or being handed over, and requeue each once it has been claimed."""
-        for origin in self._offered.give_up(now, self._handover_deadlines):
+        """Revoke the offers of tasks that run too long or whose partition is being handed over.
+
+        The sink claims such a task some time later, so every call also looks at the offers that were revoked earlier.
+        A task that has finished in the meantime is complete, and one that has been claimed moves to the task topic.
+        """
+        newly_revoked = self._offered.give_up(now, leaving=self._handover_deadlines)
+        for origin in newly_revoked:
             self._sink.revoked(origin)
-        revoked = self._offered.given_up()
+        revoked = self._offered.given_up()  # all revoked tasks that have not come back yet
         keys = [decode_key(moving.key) for _, moving in revoked]
         claims = self._ledger.claims(keys)  # read first, because a claim disappears when its key is executed
         for (origin, moving), claim, is_executed in zip(revoked, claims, self._ledger.executed(keys), strict=True):
@@ -354,13 +371,14 @@ class Delayer:
 
     def _finish_handovers(self, now: float) -> None:
         """Release each leaving grant that has no offered task left, once its commit is confirmed or overdue."""
-        running = self._offered.numbers()
+        running = self._offered.numbers()  # the partition numbers that still have offered tasks
         uncommitted = {assigned.partition for assigned, _ in self._delay_flow.to_commit()}
         uncommitted |= self._consumer.unconfirmed()
         for number, deadline in list(self._handover_deadlines.items()):
-            if number not in running and (
-                now >= deadline or not (self._delay_flow.is_moving(number) or number in uncommitted)
-            ):
+            if number in running:
+                continue
+            is_overdue = now >= deadline
+            if is_overdue or not (self._delay_flow.is_moving(number) or number in uncommitted):
                 self._drop_partitions(number)
                 self._released.add((number, self._grants[number].epoch))
 
@@ -374,6 +392,9 @@ class Delayer:
         return queue_of(envelope, delayed.queue, self._lane_for(envelope.handler, envelope.kind))
 
     def _offer_capacity(self, queue: QueueId, wanted: int) -> int:
-        """Return how many of `wanted` tasks may be offered to the sink. They must be short and have priority `DUE`."""
+        """Return how many of `wanted` tasks may be offered to the sink.
+
+        Only short tasks are offered, and only if they were submitted to run as soon as they are due (priority `DUE`).
+        """
         is_short = queue.priority == DUE and queue.lane in SHORT_LANES
         return min(wanted, max(0, OFFERED_MAX - len(self._offered))) if is_short else 0

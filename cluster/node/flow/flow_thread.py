@@ -4,7 +4,7 @@ Everything reaches it through one inbox. Each pass through its loop, called a *t
 starts as many tasks as there is capacity for. The items come from four sources:
 
 - The *scanner* reads this node's partitions of the task topic.
-- The *delayer* offers delayed tasks that have become due.
+- The *delayer* reads the *delay tiers*, the topics in which delayed tasks wait, and offers the tasks that are due.
 - The *executor* runs tasks in worker processes, and reports their outcomes.
 - Other nodes send messages, because a node *lends* its queued tasks to nodes with free workers.
 
@@ -12,8 +12,12 @@ The thread connects two objects. `TaskQueues` keeps an in-memory *index* of the 
 start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` takes over each
 task that starts here, until its record is *settled*: either completed, or given back to its queue.
 
-`context.keys` is the *ledger*, the state that Raft replicates. A *mark* there records a task as executed, and a *claim*
-keeps other nodes from starting a task. The ledger's connections also carry the messages between nodes.
+`context.keys` is the *ledger*, the state that Raft replicates. It tracks each task by its *key*, an integer ID. A
+*mark* there records a task as executed, and a *claim* keeps other nodes from starting a task. The ledger's connections
+also carry the messages between nodes.
+
+A *handler* is a task function, and a *kind* is a named subset of its tasks. Rate and concurrency limits apply to the
+whole cluster, so each node enforces a part of them, its *share*.
 """
 
 from __future__ import annotations
@@ -58,7 +62,8 @@ TICK_S, IDLE_TICK_S = 0.05, 0.25
 DRAIN_POLL_S = 0.02
 WAITERS_EXPECTED_S = 30.0  # after a caller has waited for a task, more callers are expected for this long
 HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
-COUNTERS = (  # the counters of `TaskQueues`, which are reported even while they are 0
+# The counters of `TaskQueues`, which are reported even while they are 0. "Parked" tasks are those that wait for long.
+COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
 )
@@ -108,10 +113,14 @@ class FlowThread:
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
         # Writes the records that `TaskQueues` wants copied to the end of the task topic, until Kafka acknowledges them.
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
-        # Other threads call these methods of `TasksInFlight`, which documents them, through this object.
-        self.retried, self.died = tasks.retried, tasks.died
-        self.envelope, self.keys_in_flight = tasks.envelope, tasks.keys
-        self.is_running, self.origin, self.lose_ledger = tasks.is_task_running, tasks.origin, tasks.life.lose_ledger
+        # These methods of `TasksInFlight` are exposed here for other threads.
+        self.retried = tasks.retried  # returns the number of retries by handler
+        self.died = tasks.died  # returns the number of dead-lettered tasks by handler
+        self.keys_in_flight = tasks.keys
+        self.is_running = tasks.is_task_running
+        self.envelope = tasks.envelope  # returns the decoded record of a task in flight
+        self.origin = tasks.origin  # returns the queue and partition of a task in flight
+        self.lose_ledger = tasks.life.lose_ledger  # records which keys were issued by an earlier ledger that was lost
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self.tenants_changed = threading.Event()
@@ -160,7 +169,10 @@ class FlowThread:
         return allotted
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
-        """Return the offsets of the unfinished tasks of a handler and tenant, by partition. This waits for the turn."""
+        """Return the offsets of the unfinished tasks of a handler and tenant, by partition.
+
+        The call blocks until the current turn has ended.
+        """
         with self._turn_lock:
             return self._queues.open_offsets(handler, tenant)
 
@@ -183,8 +195,12 @@ class FlowThread:
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            now, tick_s = time.monotonic(), TICK_S if len(self._tasks) or self.waiting else IDLE_TICK_S
-            items = self._inbox.take(self._tasks.wait_s(now, self._queues.wait_s(now, tick_s, self._may_start())))
+            now = time.monotonic()
+            # Sleep until an item arrives, for one tick at most. The queues and the tasks may each need a turn sooner.
+            wait_s = TICK_S if len(self._tasks) or self.waiting else IDLE_TICK_S
+            wait_s = self._queues.wait_s(now, wait_s, self._may_start())
+            wait_s = self._tasks.wait_s(now, wait_s)
+            items = self._inbox.take(wait_s)
             with self._turn_lock:
                 self._turn(items, time.monotonic(), time.time_ns() // 1_000_000)
 
@@ -202,6 +218,7 @@ class FlowThread:
         if self._may_start() and queues.has_candidates():
             free_bytes = HELD_BYTES_MAX - tasks.held_bytes
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
+        # Marks may be held back to batch them, unless a caller on any node or a partition handover is waiting for them.
         has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
         tasks.turn(now, is_awaited=has_waiters or queues.is_handing_over)
         self._report_settled(now)
@@ -217,6 +234,10 @@ class FlowThread:
         return is_active and not self._tasks.life.is_isolating
 
     def _handle_item(self, item: Item, now: float, wall_ms: int) -> None:
+        """Pass one inbox item to the queues or to the tasks in flight.
+
+        Tasks with and without a claim have separate state machines. `tasks.router` passes an outcome to the right one.
+        """
         tasks, queues = self._tasks, self._queues
         match item:
             case DoneKeys(keys=keys, run_s=run_s):  # tasks that returned None
@@ -258,25 +279,30 @@ class FlowThread:
         settled.clear()
 
     def _execute(self, instructions: Sequence[Instruction], now: float) -> None:
+        """Carry out the instructions of `TaskQueues`.
+
+        `tasks.sorter` turns records into events for the state machines of `TasksInFlight`, and decides which tasks need
+        a claim before they run.
+        """
         tasks = self._tasks
         for instruction in instructions:
             match instruction:
                 case Deliver(records=records) if tasks.life.is_isolating:
                     # These were chosen before the isolation began, and must not run beside the isolated task.
                     tasks.settled.append(GiveBack(origin=records.origin, offsets=records.offsets))
-                case Deliver(records=records, claims=claims):
+                case Deliver(records=records, claims=claims):  # start these tasks on this node
                     self._queues.counters["delivered"] += len(records.offsets)
                     self._has_tenants |= bool(records.origin.queue.tenant)
                     tasks.deliver(tasks.sorter.events(records, claims), now)
                 case Send(peer=peer, data=data):
                     self._context.keys.send(peer, data)
-                case Propose(command=command):
+                case Propose(command=command):  # a command for the ledger, whose result is not needed
                     self._context.keys.command_future(command)
                 case Progress():  # how far a partition is finished, to be stored in Kafka
                     self._scanner.save(instruction)
-                case Reread():
+                case Reread():  # read records from Kafka again
                     self._scanner.reread(instruction)
-                case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):
+                case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):  # answers `offer_due`
                     if is_finished:
                         self._delayer.complete(origin, offsets)
                     else:
@@ -286,7 +312,7 @@ class FlowThread:
                 case Copy(keys=keys, values=values, partition=partition):
                     topic = tasks_topic(self._context.settings.prefix)
                     self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
-                case Revoke(assignment_id=assignment_id):
+                case Revoke(assignment_id=assignment_id):  # a partition or a batch of lent tasks is leaving this node
                     tasks.revoke(assignment_id, now)
                 case Vanished(origin=origin, tasks=count):
                     _log.warning(
@@ -313,4 +339,5 @@ class FlowThread:
                 if handler in handlers and handler not in paused
             }
             self._context.executor.expect(self.waiting)
+            # Above `INDEX_BYTES_MAX`, submits are refused. If the index still doubles, the scanner stops reading too.
             self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX

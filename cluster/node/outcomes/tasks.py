@@ -1,4 +1,4 @@
-"""Determines task states from the ledger, this node's tasks in flight and the other nodes' statuses.
+"""Determines task states from the ledger, this node's tasks in flight and what the other nodes report.
 
 `KeyService` is this node's access to the ledger, the state that Raft replicates. It has a *mark* with the outcome of
 each finished task, by the task's integer key. It also has a *claim* for each task that a node, identified by its
@@ -32,7 +32,7 @@ WAIT_POLL_S = 0.001
 RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the marks
 NONE_RESULT = encode_value(None)  # None is not stored in Kafka
 IN_FLIGHT_MAX = 100_000
-STATUS_EXPIRES_S = 10.0  # older statuses of other nodes are ignored
+STATUS_EXPIRES_S = 10.0  # another node's report of its running tasks is ignored after this long
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
 SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
@@ -42,7 +42,8 @@ STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, 
 class NodeTasks:
     """Answers queries about tasks. Setting `is_stopping` makes `wait` return early.
 
-    `loss` returns what is known about an earlier ledger that was lost, if there was one.
+    The constructor's `keys` is the ledger, whereas the `keys` of the query methods are task keys. `loss` returns what
+    is known about an earlier ledger that was lost, if there was one.
     """
 
     def __init__(
@@ -110,7 +111,7 @@ class NodeTasks:
     def _with_result(self, done: TaskStatus, cache: _RequestCache, timeout_s: float) -> TaskStatus:
         """Add a finished task's result, or note in `cache.spans` where in Kafka it must be read."""
         found = self._results.find(done.key)
-        # Nothing is known: either the task returned None, or the reader has not reached its result yet.
+        # An empty `Found` means that either the task returned None, or the reader has not reached its result yet.
         if found == Found():
             if not self._has_read_results(cache, timeout_s):
                 return done

@@ -1,18 +1,20 @@
 """The `THREADS` form (type) of worker process: runs I/O-bound tasks concurrently, each in a thread.
 
-The main thread receives tasks, the task threads take them in order, and the *side thread* handles the node's commands
-and enforces timeouts. A thread that takes a task wakes another thread for the next one.
+The *node* is the parent process. It sends the tasks, and identifies each by a *number* that it assigns in ascending
+order. The main thread receives the tasks, and the task threads take them in order. The *side thread* handles the node's
+commands and enforces timeouts. `slots` is how many tasks may run concurrently.
 
-The exception is a *brief* task, one that is expected to cost less than a thread switch. If a thread is already running
-a brief task, the next one is left to it. If that thread turns out to be slow, the side thread notices the *stall*
-within two milliseconds and wakes another thread.
+A thread that takes a task normally wakes another thread for the next one. That would be wasteful for a *brief* task,
+one that is expected to cost less than a thread switch. So while a thread is running a brief task, the next brief task
+is left for that same thread. If the running task turns out to be slow, the side thread notices this *stall* within
+about two milliseconds and wakes another thread.
 
-A thread that does not stop within five seconds of an interrupt is *abandoned*. The task's outcome is reported and
-another thread takes its slot. If the thread ends later, it is reported as stopped. The node replaces a process that has
-too many abandoned threads.
+A timeout or a cancellation interrupts the task's thread. A thread that has not stopped five seconds later is
+*abandoned*: the task's outcome is reported and another thread takes its slot. If the thread ends later, it is reported
+as stopped. The node replaces a process that has too many abandoned threads.
 
 Each thread has a row in the *slot table*, the shared memory from which the node sees what is running, even after a
-crash.
+crash. The row holds the number and the start time of the thread's task. The number is 0 while no task is running.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ class ThreadsForm:
     and `tick`.
     """
 
-    stuck = 0  # a heartbeat field that applies only to event loops
+    stuck = 0  # heartbeats report the task that is blocking the event loop, and this form has no such loop
 
     def __init__(self, services: Services, *, slots: int) -> None:
         self._services, self._results, self._table = services, services.results, services.table
@@ -188,7 +190,7 @@ class ThreadsForm:
         """Run tasks until this thread is surplus or abandoned."""
         meter = Meter(is_alone=False)
         # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
-        set_wait_listener(lambda waits: self._services.side.post(["waits", thread.number, waits]))
+        set_wait_listener(lambda is_waiting: self._services.side.post(["waits", thread.number, is_waiting]))
         self._services.output.enter(thread.capture)
         work = self._wait_for_task(thread)
         while work is not None:
@@ -232,7 +234,10 @@ class ThreadsForm:
             self._parked.pop().wake()
 
     def _defer_to_brief_thread(self) -> bool:
-        """Leave the next task to a thread that is running a brief one, if it is brief too. Return whether it was."""
+        """Return whether the next task is left for a busy thread, and start the stall checks if so.
+
+        That is the case if the next task is brief and some thread is running a brief task.
+        """
         if self._brief_count and self._is_next_brief():
             self._start_stall_checks()
             return True
@@ -257,7 +262,11 @@ class ThreadsForm:
             self._services.side.wake()
 
     def _finish_task(self, thread: TaskThread) -> NumberedTask | None:
-        """Finish a task. If both it and the next task are brief, try to take that one without flushing results."""
+        """Free the slot of the thread's finished task. Return its next task, or `None` if it must wait for one.
+
+        Results are normally sent after every task. Between two brief tasks, they stay buffered up to `FLUSH_BYTES`,
+        and the side thread sends them with its next stall check. Only then can the thread get its next task here.
+        """
         with self._lock:
             self._table.numbers[thread.row] = 0
             was_brief = thread.is_brief
@@ -265,10 +274,9 @@ class ThreadsForm:
             if was_brief and self._waiting and self._is_next_brief():
                 self._start_stall_checks()
                 if self._results.held_bytes <= FLUSH_BYTES:
-                    # If another thread is running a brief task, it takes the next one. The stall checks flush the
-                    # results.
-                    is_free = not self._brief_count and len(self._threads) <= self._slots
-                    return self._assign(thread, is_brief=True) if is_free else None
+                    # Leave the next task if another thread is running a brief one, or if the pool must shrink.
+                    may_continue = not self._brief_count and len(self._threads) <= self._slots
+                    return self._assign(thread, is_brief=True) if may_continue else None
         self._flush()
         return None
 
