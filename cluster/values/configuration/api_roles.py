@@ -71,8 +71,8 @@ def read_callers(text: str, where: str) -> tuple[Caller, ...]:
         role, name, token = words
         if len(token) < TOKEN_CHARS_MIN or not token.isascii():
             raise SettingsError(
-                f"{where}, line {number}: the token of {name} is too short: use {TOKEN_CHARS_MIN} or more plain "
-                "characters, for example from `openssl rand -hex 32`"
+                f"{where}, line {number}: the token of {name} is too short or not ASCII: use {TOKEN_CHARS_MIN} or more "
+                "ASCII characters, for example from `openssl rand -hex 32`"
             )
         callers.append(Caller(name, roles[role.lower()], token))
     if not callers:

@@ -87,7 +87,7 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
     `properties` override those in `file`, and `addresses` overrides `bootstrap.servers` in both.
     """
     merged = overlaid(read_properties_file(file) if file is not None else {}, properties)
-    refused = [f"{name} ({why})" for name, why in REFUSED.items() if name in merged]
+    refused = [f"{name} ({why})" for name, why in REFUSED.items() if name in merged or f"{name}.file" in merged]
     if refused:
         raise SettingsError(f"Quorate sets these Kafka properties itself, so remove them: {'; '.join(refused)}")
     found = dict(_with_files_read(merged))

@@ -173,3 +173,9 @@ def test_a_node_takes_them_from_its_file_the_environment_and_a_flag(
     )
     assert ended.exit_code == 2
     assert said in ended.stderr
+
+
+def test_a_property_that_quorate_sets_is_also_refused_from_a_file(tmp_path: Path) -> None:
+    (tmp_path / "value").write_text("true")
+    with pytest.raises(SettingsError, match=r"remove them: enable\.auto\.commit"):
+        kafka_access("h:1", None, {"enable.auto.commit.file": str(tmp_path / "value")})
