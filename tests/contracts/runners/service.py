@@ -48,7 +48,8 @@ def label(harness: RunnerHarness, folder: Path) -> None:
         assert harness.outcome(seq).status is Status.DONE
     learnt = {each.handler: each for each in harness.executor.labels()}["nap"]
     assert learnt.lane.resource is Resource.IO, learnt
-    assert learnt.samples >= SAMPLES / 2, learnt
+    # If the machine stalls three runs, the label becomes long, and the samples from before the stall are discarded.
+    assert learnt.samples >= (1 if learnt.lane.is_long else SAMPLES / 2), learnt
 
 
 @case("Saves log output with the task")

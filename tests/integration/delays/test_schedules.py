@@ -105,7 +105,8 @@ def kill_leaders(harness: ClusterHarness, name: str, *, kills: int, firings: int
         leader = harness.leader()
         if leader:
             view = harness.look(name)
-            fired, fire_times = view.fired, {view.last_ms - 1000 * number for number in range(view.fired)}
+            fired, stored = view.fired, view.fired - view.waiting
+            fire_times = {view.last_ms - 1000 * number for number in range(stored)}
             harness.cluster.kill(leader)
             harness.cluster.start_node(leader)
             killed += 1
