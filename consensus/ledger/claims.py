@@ -1,12 +1,11 @@
 """The table of claims, which ensures that only one node at a time runs a task.
 
-This is one table of the *ledger*, the state that Raft replicates. Before a node runs a task, it claims the task's
-*key*, an integer ID. The claim belongs to the node's *session*, which is closed if the node stops renewing its lease.
-The table applies five commands:
+This is one table of the *ledger*, the state that Raft replicates. Before a node runs a task that must not run twice,
+it claims the task's *key*, an integer ID. The claim belongs to the node's *session*, which is closed if the node stops
+renewing its lease. The table applies five commands:
 
-- `CLAIM` asks for the right to run keys. Each key comes with a number called `after`: a retry comes *after* the failed
-  attempt with that number, and a first run has 0. A granted claim is in the state `HELD`. If its session is closed,
-  another session can take it over.
+- `CLAIM` asks for the right to run keys. Each key comes with `after`, the number of its last failed attempt, or 0 for
+  a first run. A granted claim is in the state `HELD`. If its session is closed, another session can take it over.
 - `RELEASE` gives claims up without a run. Their state becomes `RELEASED`.
 - `FAIL` gives claims up after a failed run. Their state becomes `ENDED`.
 - `DOUBT` records that it is unknown whether a run had its effect. No node can claim such a key.
@@ -139,7 +138,7 @@ class Claims:
         Return the claims whose row has a flag set: those that were not in the state `HELD`, or that followed a takeover
         or an operator's decision. The other rows are only counted, which is faster than unpacking them.
         """
-        ended_by_session: dict[int, int] = {}
+        ended_by_session: dict[int, int] = {}  # the number of held claims that each session loses
         flagged: list[Claim] = []
         for key, row in rows:
             _, session_flags = row

@@ -1,14 +1,15 @@
 """Admission control: refuse new tasks of a handler whose own backlog is too large.
 
+A handler belongs to a *lane*, a class of tasks with similar cost such as `cpu-short`. The lane's *slots* are the number
+of its tasks that can run concurrently. A submit is refused if this estimate exceeds the limit:
+
     backlog_s = the handler's unfinished tasks x its mean run time / the slots of its lane on all nodes
 
-Tasks that this node admitted since the last count are added, so that a burst is noticed immediately. A handler whose
-run time is unmeasured, or whose lane has no slots, is refused only if it fills a node's index. Delayed tasks do not
-count.
+The numbers come from a snapshot of the cluster's backlog, which the caller passes to `update` periodically and which
+excludes delayed tasks. The tasks that this node has admitted since then are added, so a burst is noticed immediately.
 
-A *lane* is a class of tasks with similar cost, such as `cpu-short`. Its *slots* are the number of such tasks that can
-run concurrently. The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns.
-The *count* is the cluster's backlog, which the caller passes to `update` periodically.
+Each node also keeps an in-memory *index* of the unfinished tasks in its Kafka partitions. A handler that has filled an
+index is refused regardless of the estimate. That is the only limit if its run time is unknown or its lane has no slots.
 """
 
 from __future__ import annotations
@@ -25,20 +26,21 @@ RETRY_AFTER_FULL_INDEX_S = 30.0
 
 
 class Admission:
-    """Decides which submits to accept. `seen` is the latest count. Not thread-safe."""
+    """Decides which submits to accept. `seen` is the latest snapshot. Not thread-safe."""
 
     def __init__(self) -> None:
         self.seen = ClusterBacklog()
-        self._by_handler, self._by_lane = Counter[str](), Counter[str]()  # admitted since the last count
-        self._expected: dict[str, int] = {}  # by handler: the previous count plus the tasks admitted after it
+        self._by_handler, self._by_lane = Counter[str](), Counter[str]()  # admitted since the latest snapshot
+        self._expected: dict[str, int] = {}  # by handler: the previous snapshot plus the tasks admitted after it
 
     def update(self, cluster: ClusterBacklog) -> None:
-        """Use a new count. It may not include the latest admissions yet, so these stay a lower bound until the next."""
+        """Use a new snapshot of the cluster's backlog."""
+        # The snapshot may miss the tasks that were just admitted. Until the next one, assume that they are unfinished.
         self._expected = {name: self.seen.tasks.get(name, 0) + count for name, count in self._by_handler.items()}
         self.seen, self._by_handler, self._by_lane = cluster, Counter(), Counter()
 
     def admit(self, handler: str, lane: str, count: int, max_backlog_s: float) -> Submitted | None:
-        """Count `count` new tasks and return None, or return the refusal."""
+        """Return None if `count` new tasks are accepted, and otherwise the answer that refuses them."""
         cluster = self.seen
         tasks = max(cluster.tasks.get(handler, 0), self._expected.get(handler, 0)) + self._by_handler[handler]
         slots = cluster.lanes[lane].slots if lane in cluster.lanes else 0
@@ -57,6 +59,6 @@ class Admission:
         return Submitted(key=0, error=error, code="resource-exhausted", retry_after_s=retry_after_s)
 
     def backlog(self, lane: str) -> LaneBacklog:
-        """Return a lane's backlog, including the tasks admitted since the last count."""
+        """Return a lane's backlog, including the tasks admitted since the latest snapshot."""
         cluster = self.seen.lanes.get(lane, LaneBacklog())
         return replace(cluster, records=cluster.records + self._by_lane[lane])

@@ -1,4 +1,6 @@
-"""Decides changes to the voters: an odd number, at most seven, in which a non-voting node replaces a lost one.
+"""Decides when a non-voting node replaces a lost voter, and validates manual promotions.
+
+The voters are the `members` of the Raft group. Their number should be odd, and is at most seven.
 
 Each permanently lost voter reduces the number of further failures that the cluster tolerates. If operators allow it,
 the leader first adds a connected node and then removes the absent one. The group is therefore never smaller than
@@ -10,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-VOTERS_MAX = 7  # every change needs a quorum of them
+VOTERS_MAX = 7  # every Raft write waits for a quorum of them, so more voters make writes slower
 
 
 class Change(NamedTuple):
@@ -47,6 +49,7 @@ class Votes:
 def refuse_promotion(members: Collection[str], chosen: Collection[str], instead_of: str) -> str:
     """Return why `chosen` cannot become voters, or "" if they can. `instead_of` is the voter to replace, or ""."""
     after = {*members, *chosen} - {instead_of}
+    # If the chosen nodes already vote, this repeats a replacement that has succeeded, which is not an error.
     if instead_of and instead_of not in members and not {*chosen} <= {*members}:
         return f"{instead_of} is not a voter, so it cannot be replaced; the voters are {', '.join(sorted(members))}"
     if instead_of and instead_of in chosen:
