@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 class SubmitServer:
     """Accepts submits at `address`, where port 0 means any free port, and passes them to `submit`.
 
-    Clients are told to connect to `advertised_port`, or to the bound port if that is 0. `guard` has the TLS and token
+    The node advertises `advertised_port` to clients, or the bound port if that is 0. `guard` has the TLS and token
     settings.
     """
 

@@ -35,7 +35,7 @@ from quorate.executor.capacity.snapshot import SLOT, HandlerKind, PoolState, Pro
 SHORT_GUESS_S, LONG_GUESS_S = 0.01, 1.0  # run times that are assumed for unmeasured handlers
 MEAN_S_MIN = 1e-6
 STARTING_TASKS_MAX = 4  # this many tasks may be queued while a pool's first worker process starts
-UNUSED_POOL = PoolState(slots=2, long_slots=1, is_starting=True)  # stands in for a pool without processes
+UNUSED_POOL = PoolState(slots=2, long_slots=1, is_starting=True)  # represents a pool without processes
 _SHARED_LONG_GROUP = "long tasks in processes"
 
 

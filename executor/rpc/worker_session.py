@@ -192,7 +192,7 @@ class WorkerSession:
 
     @property
     def is_over(self) -> bool:
-        """Whether the stream can be closed: the worker was told to drain, and every task's result is acknowledged."""
+        """Whether the stream can be closed: the worker is draining, and every task's result is acknowledged."""
         return self._is_draining and not self._unsent_results and self._results.is_empty
 
     # Tasks.

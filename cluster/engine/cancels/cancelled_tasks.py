@@ -5,7 +5,7 @@ A cancellation starts as a numbered *change* to a table in the *ledger*, the sta
 acknowledged the change. That way, a task that has just succeeded on this node is never recorded as cancelled.
 
 A task is *in flight* from when it is handed to this node until the ledger has its outcome. When such a task becomes
-unwanted, the *executor*, which runs this node's workers, is told to remove it from its queue or to interrupt it.
+unwanted, the node asks its *executor*, which runs the workers, to dequeue the task or to interrupt it.
 
 The node acknowledges a change once each of its tasks is no longer in flight, or has had `STOP_WAIT_S` to stop. The
 acknowledgment also lists the tasks that had already started. A task that did not stop in time counts as started.

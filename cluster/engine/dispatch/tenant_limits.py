@@ -45,7 +45,7 @@ def subject_of(queue: QueueId) -> str:
 
 
 class TenantShares(NamedTuple):
-    """By subject, the cluster-wide limit (`totals`) and the share to request from the ledger (`requests`)."""
+    """Each subject's cluster-wide limit (`totals`) and the share to request from the ledger (`requests`)."""
 
     totals: Mapping[str, int]
     requests: Mapping[str, ShareRequest]

@@ -5,10 +5,10 @@ exclusive right to run it. It is a state machine that performs no I/O. An `Event
 returns each next step as an `Instruction` for the node to carry out. A task that succeeds goes through these steps:
 
     event        instruction
-    Delivered -> Run             run the task that was read from Kafka
-    Done      -> StoreResults    write its result to Kafka; skipped if there is no result to store
-    Stored    -> Mark            record in the ledger that the task has finished
-    Marked    -> Complete        allow the offset of its Kafka record to be committed
+    Delivered    Run             run the task that was read from Kafka
+    Done         StoreResults    write its result to Kafka; skipped if there is no result to store
+    Stored       Mark            record in the ledger that the task has finished
+    Marked       Complete        allow the offset of its Kafka record to be committed
 
 A *key* is a task's integer ID. The *ledger* is the state that Raft replicates, and a *mark* is its entry for a task
 that has finished, with any outcome. A node appears in the ledger as its *session*, a leased membership.

@@ -116,7 +116,7 @@ class RunRules:
             self._expire(task, ended.error)
         elif task.is_unwanted:
             self._ended_unwanted(task, ended)
-        elif task.is_stopped or ended.ending is Ending.LOST:  # it was told to stop, or its outcome is unknown
+        elif task.is_stopped or ended.ending is Ending.LOST:  # the node stopped the run or lost its outcome
             if terms.guarantee is Guarantee.AT_MOST_ONCE:
                 self._abandon(task, f"attempt {task.attempt}: {ended.error or LOST}")
             else:

@@ -17,7 +17,7 @@ The steps depend on these conditions of a task:
 - `is_unwanted`: It is being cancelled.
 - `is_recovered`: Its previous attempt ended without a recorded outcome, usually because its node died.
 - `is_resolved`: An operator has confirmed that no earlier attempt took effect.
-- `record.is_suspect`: It was in flight during so many node deaths that it may be their cause.
+- `record.is_suspect`: The task was in flight during repeated node deaths, and may have caused them.
 """
 
 from __future__ import annotations

@@ -228,7 +228,7 @@ class Delayer:
             self._consumer.assign(gained)
 
     def _new_assignment(self, partition: PartitionId) -> TierPartition:
-        """Begin a new period of ownership, so that late answers about an earlier one can be told apart."""
+        """Begin a new period of ownership, with a number that distinguishes it from earlier periods."""
         self._assignment_count += 1
         assigned = self._partitions[partition] = TierPartition(*partition, self._assignment_count)
         return assigned

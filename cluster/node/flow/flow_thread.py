@@ -72,7 +72,7 @@ _log = logging.getLogger(__name__)
 
 
 class DueSource(Protocol):
-    """The delayer, which must be told whether each task that it offered was completed or given back."""
+    """The delayer, to which the flow thread reports each offered task as completed or given back."""
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None: ...
 
