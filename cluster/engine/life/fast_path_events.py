@@ -6,7 +6,7 @@ returns each next step as an `Instruction` for the node to carry out. A task tha
 
     event        instruction
     Delivered    Run             run the task that was read from Kafka
-    Done         StoreResults    write its result to Kafka; skipped if there is no result to store
+    Done         StoreResults    write the task's result to Kafka, if it has one
     Stored       Mark            record in the ledger that the task has finished
     Marked       Complete        allow the offset of its Kafka record to be committed
 

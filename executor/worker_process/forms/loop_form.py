@@ -9,8 +9,8 @@ for five seconds, that thread dumps all stacks to the process's original stderr.
 blocking task, so that the node kills the process.
 
 A coroutine that does not stop within five seconds of an *interrupt* (a timeout or cancellation) is *abandoned*: its
-outcome is reported and its slot is freed, although it still runs. If it ends later, the worker reports it to the node as
-*stopped*.
+outcome is reported and its slot is freed, although it still runs. If it ends later, the worker reports it to the node
+as *stopped*.
 """
 
 from __future__ import annotations

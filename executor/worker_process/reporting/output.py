@@ -55,7 +55,7 @@ class Capture:
 
     @property
     def name(self) -> LoggedTask | None:
-        """The handler, key and attempt that label the task's log lines, or `None` if there is no task."""
+        """The handler, key and attempt that label the task's log lines, or `None` outside a task."""
         if not self.task:
             return None
         _, key, attempt, handler, *_ = self.task
