@@ -164,10 +164,10 @@ def nap(seconds: float) -> None:
 
 @handler
 def stubborn(started: str) -> None:
-    """Swallows whatever is raised in it."""
-    _appear(started)
+    """Swallow every interruption. The file appears inside the block, because the test cancels as soon as it exists."""
     while True:
         with contextlib.suppress(BaseException):
+            _appear(started)
             time.sleep(600)
 
 
