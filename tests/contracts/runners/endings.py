@@ -118,9 +118,10 @@ def no_lease(harness: RunnerHarness, folder: Path) -> None:
 
 @case("Stops a task at lease expiry without using an attempt")
 def lease_ends(harness: RunnerHarness, folder: Path) -> None:
-    harness.hold(88, for_s=2.0)  # of which the last second is for stopping
+    harness.hold(88, for_s=60.0)
     seq = harness.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
     await_file(folder / "started")
+    harness.hold(88, for_s=1.5)  # of which the last second is for stopping
     assert harness.outcome(seq).status is Status.LOST
 
 

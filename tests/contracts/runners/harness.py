@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 import time
+from typing import Any
 
 from quorate.executor import CheckResult, GiveUp, Outcome, Source, Task, decide, encode_arguments, fault_of
 from tests.integration.standalone_executor import executor_harness
@@ -13,7 +15,12 @@ class RunnerHarness(executor_harness.ExecutorHarness):
 
     def __init__(self, *sources: Source) -> None:
         self.doubled: list[int] = []
+        self._offering = threading.Lock()
         super().__init__((), sources=sources)
+
+    def offer_many(self, *args: Any, **kwargs: Any) -> list[int]:
+        with self._offering:  # slow cases share a harness across threads, and must get distinct sequence numbers
+            return super().offer_many(*args, **kwargs)
 
     def _take(self, outcomes: list[Outcome]) -> None:
         self.doubled += [outcome.seq for outcome in outcomes if outcome.seq in self.outcomes]

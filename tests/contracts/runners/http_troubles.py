@@ -36,9 +36,10 @@ def nonsense(harness: RunnerHarness, folder: Path) -> None:
 
 @case("Lease expiry aborts the request without using an attempt; the service may continue", only_of=HTTP)
 def request_of_a_lease(harness: RunnerHarness, folder: Path) -> None:
-    harness.hold(88, for_s=2.0)
+    harness.hold(88, for_s=60.0)
     seq = harness.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
     await_file(folder / "started")
+    harness.hold(88, for_s=1.5)  # of which the last second is for stopping
     assert harness.outcome(seq).status is Status.LOST
     _goes_on(folder / "started", folder / "go")
     assert harness.value("echo", "after it") == "after it"

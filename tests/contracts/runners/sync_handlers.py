@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import logging
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from quorate.executor import Context, RetryLater, TaskCancelled, TimeLimitExceeded, handler
@@ -103,13 +104,12 @@ def stubborn(started: str, go: str) -> None:
 
 @handler
 def look_up(context: Context, started: str) -> None:
-    Path(started).touch()
-    while not context.cancelled:
-        try:
-            time.sleep(0.002)
-        except TaskCancelled:
-            continue
-    Path(f"{started}.stopped").touch()
+    # The test cancels as soon as the file exists. The flag is set before the exception arrives, so wait for both.
+    with suppress(TaskCancelled):
+        Path(started).touch()
+        _sleep()
+    if context.cancelled:
+        Path(f"{started}.stopped").touch()
 
 
 @handler
@@ -157,11 +157,11 @@ def _wait(started: str, go: str) -> None:
 
 
 def _wait_deaf(started: str, go: str) -> None:
-    """Until `go` exists, whatever is raised in here."""
-    Path(started).touch()
-    while not Path(go).exists():
-        try:
-            time.sleep(0.01)
-        except BaseException:
-            continue
+    """Wait until `go` exists. The interrupt can arrive at any line, so the whole wait is inside the block."""
+    while True:
+        with suppress(TaskCancelled, TimeLimitExceeded):
+            Path(started).touch()
+            while not Path(go).exists():
+                time.sleep(0.01)
+            break
     Path(f"{started}.ended").touch()

@@ -33,6 +33,14 @@ def port(harness: ExecutorHarness) -> int:
     return harness.executor.listen("127.0.0.1:0", return_s=RETURN_S)
 
 
+@pytest.fixture(scope="module")
+def patient() -> Iterator[tuple[ExecutorHarness, int]]:
+    """Yield a second executor and its port, for tests in which a worker must reconnect in time."""
+    harness = ExecutorHarness(())
+    yield harness, harness.executor.listen("127.0.0.1:0", return_s=30.0)
+    harness.executor.stop(0.0)
+
+
 @pytest.fixture
 def name(harness: ExecutorHarness, request: pytest.FixtureRequest) -> str:
     """Return a handler name that is unique to the test, because all tests share the executor."""
@@ -65,7 +73,8 @@ def test_a_worker_can_report_only_its_own_tasks(harness: ExecutorHarness, port: 
     liar.hang_up()
 
 
-def test_a_worker_resumes_its_session_after_reconnecting(harness: ExecutorHarness, port: int, name: str) -> None:
+def test_a_worker_resumes_its_session_after_reconnecting(patient: tuple[ExecutorHarness, int], name: str) -> None:
+    harness, port = patient
     worker = RawWorker(port, handlers=terms(name), slots=2)
     worker.heard("welcome")
     first = harness.offer(name)
@@ -83,7 +92,8 @@ def test_a_worker_resumes_its_session_after_reconnecting(harness: ExecutorHarnes
     again.hang_up()
 
 
-def test_an_undelivered_task_is_resent(harness: ExecutorHarness, port: int, name: str) -> None:
+def test_an_undelivered_task_is_resent(patient: tuple[ExecutorHarness, int], name: str) -> None:
+    harness, port = patient
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
     seq = harness.offer(name)
@@ -152,9 +162,9 @@ def test_a_cancellation_is_forwarded_to_the_worker(harness: ExecutorHarness, por
 
 
 def test_expiry_is_sent_to_the_worker_which_may_ignore_it(harness: ExecutorHarness, port: int, name: str) -> None:
+    late_ms = int(time.time() * 1000) - 60_000  # before the hello, from which the node counts `expires_in_s`
     worker = RawWorker(port, handlers=terms(name))
     worker.heard("welcome")
-    late_ms = int(time.time() * 1000) - 60_000
     seqs = [harness.offer(name, expires_ms=late_ms) for _ in range(2)]
     assert worker.task(0).expires_in_s <= -60.0 + 1.0
     worker.end(worker.task(0).number)

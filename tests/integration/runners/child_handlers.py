@@ -16,7 +16,7 @@ import threading
 import time
 from pathlib import Path
 
-from quorate.executor import Context, RetryLater, handler
+from quorate.executor import Context, RetryLater, TimeLimitExceeded, handler
 
 print("said at import, by no task")
 
@@ -174,7 +174,10 @@ def stubborn(started: str) -> None:
 @handler(timeout_s=0.1)
 def deaf(path: str) -> None:
     """Block until the file exists. Like a thread in C code, this cannot be interrupted."""
-    subprocess.run([sys.executable, "-c", _WAIT, path], check=True)
+    with contextlib.suppress(TimeLimitExceeded):  # it gets through if the timeout expires while the program starts
+        subprocess.run([sys.executable, "-c", _WAIT, path], check=True)
+    while not os.path.exists(path):
+        time.sleep(0.01)
 
 
 _WAIT = "import os, sys, time\nwhile not os.path.exists(sys.argv[1]): time.sleep(0.01)"
@@ -239,8 +242,8 @@ async def hold_the_loop(path: str) -> None:
 
 @handler
 def ask_whether_cancelled(context: Context, started: str) -> str:
-    _appear(started)
     with contextlib.suppress(BaseException):
+        _appear(started)
         while True:
             time.sleep(0.001)
     return str(context.cancelled)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.executor import decode_value
+from quorate.executor import Sample, decode_value
 from quorate.executor.encoding.payload import lost_value
 from quorate.executor.ipc.frames import PROTOCOL
 from tests.integration.runners.runner_driver import Runner, await_file, await_text
@@ -62,7 +62,10 @@ def test_a_timed_out_task_is_interrupted_and_the_next_one_runs(runner: Runner, n
 
 def test_each_task_in_a_batch_has_its_own_timeout(runner: Runner) -> None:
     numbers = runner.run_many("nap", [((0.02,), {})] * 40)
-    assert {runner.outcome(number)[0] for number in numbers} == {"done"}
+    for number in numbers:
+        if (status := runner.outcome(number)[0]) != "done":  # correct only if the machine stalled this task
+            assert status == "timed_out"
+            assert Sample(*runner.samples[number]).wall_s >= 0.3
     assert runner.outcome(runner.run("nap", 60.0))[0] == "timed_out"
 
 

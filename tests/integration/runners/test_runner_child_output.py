@@ -71,7 +71,8 @@ def test_progress_is_throttled_and_the_latest_report_is_always_sent(
     runner = start_runner(form)
     runner.await_message("hello")
     number = runner.run("report_fast", 1.0, str(tmp_path / "end"))
-    while runner.await_message("progress", after=len(runner.messages))[4] != "last word":
+    while not any(message[0] == "progress" and message[4] == "last word" for message in runner.messages):
+        runner.await_message("progress", after=len(runner.messages))
         assert number not in runner.ended
     reports = [message for message in runner.messages if message[0] == "progress"]
     assert {report[1] for report in reports} == {number}

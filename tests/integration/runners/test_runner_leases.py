@@ -15,7 +15,7 @@ import pytest
 from quorate.executor import Form
 from quorate.executor.ipc.frames import encode_frame
 from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
-from quorate.executor.worker_process.lease_watch import LEASE_EXPIRED_EXIT_CODE
+from quorate.executor.worker_process.lease_watch import LEASE_CHECK_S, LEASE_EXPIRED_EXIT_CODE
 from tests.integration.runners.runner_driver import Runner, await_file
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
@@ -137,10 +137,10 @@ def test_a_task_keeps_running_while_its_lease_is_renewed(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
     runner = start_runner(form)
-    number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=SOON_S)
-    first_expiry_s = time.monotonic() + SOON_S
+    usable_s = 1.5  # the task must start, and the test must renew the lease, within this time
+    number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=LEASE_MARGIN_S + usable_s)
     runner.table.hold(LEASE, time.monotonic() + FAR_S)
-    live_until(runner, first_expiry_s)
+    live_until(runner, time.monotonic() + usable_s + 2 * LEASE_CHECK_S)  # without the renewal, it has exited by then
     (tmp_path / "end").touch()
     assert runner.outcome(number)[0] == "done"
 
