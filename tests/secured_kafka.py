@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.consensus import make_authority, make_node_certificate
 
@@ -89,6 +90,8 @@ class SecuredKafka:
             ]
             for done in self.admin.alter_user_scram_credentials(wanted).values():
                 done.result(20)
+        # The broker applies the controller's changes later, but in order: once it lists this topic, it has the users.
+        ensure_topics(self.broker.bootstrap, ["users-created"], timeout_s=20.0)
 
     def stop(self) -> None:
         self.broker.stop()

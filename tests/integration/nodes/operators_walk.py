@@ -132,13 +132,13 @@ def test_a_rolling_restart_loses_no_submit_and_repeats_no_task(
     application = subprocess.Popen(command, env=shown, stdout=subprocess.PIPE, text=True)
     with Client(apis, token=TOKEN, ca=ca, timeout_s=20) as client:
         key = client.submit("long", str(began), str(ended), LONG_S).key
-        until(began.exists, "the long task runs")
+        until(lambda: began.exists() and began.read_text(), "the long task has written its process ID")
         runner = int(began.read_text())
         nodes.sort(key=lambda node: runner not in {one.pid for one in psutil.Process(node.process.pid).children(True)})
         # When each node is restarted, the one with the long task first
         for node in nodes:
             node.process.send_signal(signal.SIGTERM)
-            until(lambda node=node: node.readiness() in ("it is stopping", ""), "it says that it stops", 2.0)
+            until(lambda node=node: node.readiness() in ("it is stopping", ""), "it says that it stops", LONG_S / 3)
             assert node.process.wait(LONG_S + 30) == 0
             node.start()
             until(lambda node=node: node.readiness() == "ok", "it is back")

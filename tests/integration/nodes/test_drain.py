@@ -77,11 +77,15 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     told = member(api, "drain", leader.peer, "--timeout", "3")
     # Then it gives up leadership, takes no new tasks, and continues its running ones
     assert told == {"node": leader.peer, "drained": True, "drain": "under way"}
+    until(
+        lambda: [one.peer == leader.peer for one in client.nodes() if one.is_leader] == [False],
+        "another node is the only leader",
+        WITHIN_S,
+    )
     members = {one["node"]: one for one in member(api, "list")}
     assert members[leader.peer]["drained"]
     assert not members[leader.peer]["is_leader"]
     assert sum(one["drained"] for one in members.values()) == 1
-    until(lambda: any(one.is_leader for one in client.nodes()), "another one leads", WITHIN_S)
     until(lambda: view(leader.peer).drain == "under way", "it ends what it runs", WITHIN_S)
     delivered = view(leader.peer).counters["delivered"]
     keys = submit()

@@ -11,6 +11,7 @@ from bench.workloads.takeover import take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused
+from tests.integration.limits.test_steering import until
 from tests.timing import assert_fast_once
 
 pytestmark = pytest.mark.integration
@@ -35,6 +36,7 @@ def test_the_session_of_a_live_node_cannot_be_reported_as_ended(kafka: str, tmp_
     try:
         addresses = ",".join(str(node["api"]) for node in cluster.up()["nodes"])
         with Client(addresses) as client:
+            until(lambda: sum(bool(view.session) for view in client.nodes()) == 3, "every node has a session")
             one, other = client.nodes()[:2]
             assert one.session
             assert other.session

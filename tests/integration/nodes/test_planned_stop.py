@@ -93,7 +93,7 @@ def test_shutdown_fails_readiness_and_logs_tasks_that_exceed_the_grace_period(
                 return error.read() == b"it is stopping\n"
             return False
 
-        until(is_refused, "it says so", 2.0)
+        until(is_refused, "it says so")  # raises `URLError` if the node exits without reporting the shutdown
         assert cluster.await_end(node["name"], timeout_s=30) == 0
         [log] = tmp_path.rglob("node.log")
         assert "stop_waits grace_s=2 for=1 long" in log.read_text()

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import psutil
@@ -17,7 +18,8 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.access.access_check import connect, require_rights
+from quorate.cluster.kafka.access import access_check
+from quorate.cluster.kafka.access.access_check import Refusals, connect, require_rights
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
@@ -171,9 +173,17 @@ def test_an_authentication_failure_at_runtime_is_logged_once(
     assert line.startswith("kafka_refuses_this_node why=Kafka at ")
 
 
-def test_a_client_without_a_login_is_pointed_to_the_protocol(secured: SecuredKafka) -> None:
+def test_a_client_without_a_login_is_pointed_to_the_protocol(
+    secured: SecuredKafka, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    address = secured.broker.address_of("SCRAM")
+    refusals = Refusals(KafkaAccess.of(address))
+    # The clock jumps to the deadline once the broker has closed the connection, which a busy broker does late.
+    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + (WITHIN_S if refusals.hung_up else 0.0))
+    monkeypatch.setattr(access_check, "Refusals", lambda _: refusals)
+    monkeypatch.setattr(access_check, "time", clock)
     with pytest.raises(Unavailable, match=r"and security\.protocol, which is PLAINTEXT"):
-        connect(secured.broker.address_of("SCRAM"), 1.0)
+        connect(address, WITHIN_S)
 
 
 def test_a_missing_acl_is_reported_with_advice(secured: SecuredKafka) -> None:

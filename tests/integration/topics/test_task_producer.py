@@ -43,6 +43,15 @@ def lonely() -> Iterator[TaskProducer]:
     made.stop(0.1)
 
 
+@pytest.fixture
+def patient() -> Iterator[TaskProducer]:
+    """Yield a producer whose broker does not exist, and whose records do not expire during the test."""
+    (port,) = free_ports(1)
+    made = TaskProducer(f"127.0.0.1:{port}", acks="1", name="test", timeout_s=3600.0)
+    yield made
+    made.stop(0.1)
+
+
 def test_an_oversized_record_fails_without_affecting_its_batch(
     producer: TaskProducer, kafka: str, topic_prefix: str
 ) -> None:
@@ -68,18 +77,14 @@ def test_every_record_gets_exactly_one_delivery_report(producer: TaskProducer, k
     assert {reason for _, reason in answers} == {None}
 
 
-def test_produce_many_times_out_without_a_broker() -> None:
-    patient = TaskProducer(f"127.0.0.1:{free_ports(1)[0]}", acks="1", name="test", timeout_s=3600.0)
-    try:
-        (reason,) = patient.produce_many([("some", b"key", b"value")], timeout_s=0.2)
-    finally:
-        patient.stop(0.1)
+def test_produce_many_times_out_without_a_broker(patient: TaskProducer) -> None:
+    (reason,) = patient.produce_many([("some", b"key", b"value")], timeout_s=0.2)
     assert reason == "no acknowledgement from Kafka in time"
 
 
-def test_a_full_queue_refuses_the_excess_records_immediately(lonely: TaskProducer) -> None:
+def test_a_full_queue_refuses_the_excess_records_immediately(patient: TaskProducer) -> None:
     heard: queue.SimpleQueue[list[Answer]] = queue.SimpleQueue()
-    lonely.send("some", [(b"key", b"")] * (PRODUCER_QUEUE_RECORDS_MAX + 3), heard.put)
+    patient.send("some", [(b"key", b"")] * (PRODUCER_QUEUE_RECORDS_MAX + 3), heard.put)
     refused = heard.get(timeout=WITHIN_S)
     assert {reason for _, reason in refused} == {"the node's Kafka producer queue is full"}
     assert [place for place, _ in refused] == [PRODUCER_QUEUE_RECORDS_MAX + n for n in range(3)]

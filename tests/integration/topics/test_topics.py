@@ -84,6 +84,7 @@ def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_pre
     admin = AdminClient({"bootstrap.servers": kafka})
     sized = {"retention.ms": "60000", "segment.bytes": str(SEGMENT_BYTES)}
     admin.create_topics([NewTopic(lane, 2, 1, config=sized)])[lane].result(20)
+    until(lambda: lane in admin.list_topics(timeout=10).topics, "the broker lists the topic")
     # When
     printed = run_topics(kafka, topic_prefix, "--commands").splitlines()
     # Then
