@@ -108,8 +108,13 @@ class Gates:
             os.close(pipe)
 
 
-def leader_of(client: Client) -> NodeView:
-    return next(view for view in client.nodes() if view.is_leader)
+def leader_of(client: Client, timeout_s: float = 30.0) -> NodeView:
+    """Return the leader, waiting for it if an election is in progress."""
+    deadline = time.monotonic() + timeout_s
+    while not (leaders := [view for view in client.nodes() if view.is_leader]):
+        assert time.monotonic() < deadline, f"no leader after {timeout_s:g} s"
+        time.sleep(0.05)
+    return max(leaders, key=lambda view: view.term)
 
 
 def await_executed(client: Client, keys: list[int], share: float) -> None:

@@ -15,12 +15,14 @@ from quorate.cluster.chaos.injection.machines import Machines
 
 pytestmark = pytest.mark.integration
 
-ASK = "import time; print(time.time() - time.clock_gettime(time.CLOCK_REALTIME), time.monotonic())"
+# A pause between the two clock readings lowers their difference, so the largest of several is the most accurate.
+AHEAD = "max({} - time.clock_gettime(time.CLOCK_REALTIME) for _ in range(5))"
+ASK = f"import time; print({AHEAD.format('time.time()')}, time.monotonic())"
 PROGRAM = f"""
 import subprocess, sys, time
 for _ in sys.stdin:
     subprocess.run([sys.executable, "-c", {ASK!r}], check=True)
-    print(time.time_ns() / 1e9 - time.clock_gettime(time.CLOCK_REALTIME), time.monotonic(), flush=True)
+    print({AHEAD.format("time.time_ns() / 1e9")}, time.monotonic(), flush=True)
 """
 
 

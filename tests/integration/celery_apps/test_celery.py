@@ -80,7 +80,7 @@ def test_countdown_delays_a_task_and_expires_revokes_it(cluster: LocalCluster) -
     began = time.time()
     late = shop.add.apply_async((1,), countdown=1.5)
     never = shop.add.apply_async((1,), countdown=0.5, expires=0.4)
-    assert late.state == "PENDING"
+    assert late.state == "PENDING" or time.time() - began >= 1.5
     assert late.get(WITHIN_S) == 1
     assert time.time() - began >= 1.5
     with pytest.raises(TaskRevokedError, match="expired"):

@@ -130,6 +130,7 @@ def test_a_hanging_server_yields_unknown_after_the_timeout(mail: MailServer, con
     check = make(mail, timeout_s=0.5)
     os.kill(mail.pid, signal.SIGSTOP)
     try:
+        os.waitpid(mail.pid, os.WUNTRACED)  # the server's threads can still answer until all of them have stopped
         answer, why = ask(check, context)
     finally:
         os.kill(mail.pid, signal.SIGCONT)

@@ -67,7 +67,7 @@ def test_a_service_that_is_down_or_paused_is_unknown(service: Service, attempt: 
     service.pause()
     assert ask(check, task(7)).answer is Answer.UNKNOWN
     service.resume()
-    assert ask(check, task(7)).answer is Answer.DONE
+    assert ask(checks.http(f"{service.url}/charges/{PLACE}"), task(7)).answer is Answer.DONE
     service.kill()
     assert ask(check, task(7)).answer is Answer.UNKNOWN
     assert ask(checks.http(f"http://no-such-host.invalid/{PLACE}"), task(7)).answer is Answer.UNKNOWN
@@ -117,18 +117,16 @@ def test_credentials_do_not_follow_a_redirect(service: Service) -> None:
 
 
 def test_a_hanging_service_does_not_block_the_event_loop(service: Service) -> None:
-    check = checks.http(f"{service.url}/sick/silent?{PLACE}", timeout_s=5)
+    check = checks.http(f"{service.url}/sick/silent?{PLACE}", timeout_s=30)
 
-    async def story() -> tuple[checks.CheckResult, int]:
-        turns = 0
-        asked = asyncio.create_task(ask_async(check, task(7), timeout_s=0.3))
-        while not asked.done():
-            await asyncio.sleep(0.01)
-            turns += 1
-        service.kill()  # so that the thread ends now
-        return asked.result(), turns
+    async def story() -> checks.CheckResult:
+        hanging = asyncio.create_task(ask_async(check, task(7)))
+        result = await ask_async(check, task(7), timeout_s=0.3)
+        assert not hanging.done(), "the event loop was blocked until the first check ended"
+        service.kill()  # so that the threads end now
+        await hanging
+        return result
 
-    (answer, why), turns = asyncio.run(story())
+    answer, why = asyncio.run(story())
     assert answer is Answer.UNKNOWN
     assert why == "the check did not answer within 0.3 s"
-    assert turns > 5

@@ -174,16 +174,14 @@ def test_a_postgres_connection_in_autocommit_mode_is_refused(postgres_server: Po
 
 def test_a_locked_table_is_unknown(postgres_server: PostgresServer) -> None:
     psycopg = pytest.importorskip("psycopg")
-    check = checks.sql(
-        lambda: psycopg.connect(postgres_server.dsn, options="-c statement_timeout=200ms"), table="locked"
-    )
+    check = checks.sql(lambda: psycopg.connect(postgres_server.dsn, options="-c lock_timeout=200ms"), table="locked")
     check.prepare()
     with psycopg.connect(postgres_server.dsn) as other:
         other.execute("LOCK TABLE locked IN ACCESS EXCLUSIVE MODE")
         answer, why = ask(check, task(1))
 
     assert answer is Answer.UNKNOWN
-    assert "QueryCanceled" in why
+    assert "LockNotAvailable" in why
     assert ask(check, task(1)).answer is Answer.NOT_DONE
 
 

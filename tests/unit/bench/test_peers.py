@@ -19,18 +19,22 @@ pytestmark = pytest.mark.unit
 
 def test_an_open_loop_keeps_its_rate_when_an_answer_takes_longer_than_a_period() -> None:
     # Given calls that take ten periods, and threads enough
-    moments: list[float] = []
+    calls: list[tuple[float, float]] = []
+    in_flight = threading.Barrier(20, timeout=10)
 
-    def submit(_due: float) -> None:
-        moments.append(time.monotonic())
+    def submit(due: float) -> None:
+        calls.append((due, time.monotonic()))
+        in_flight.wait()
         threading.Event().wait(0.05)
 
     # When 40 are sent, 200 a second
     sent = open_loop(submit, per_s=200, seconds=0.2, threads=20)
 
-    # Then the last was called when it was due, not after those before, which took 2 s together
-    assert (sent.count, sent.failed, len(moments)) == (40, 0, 40)
-    assert 0.15 < max(moments) - min(moments) < 1.0  # however busy the machine is
+    # Then 20 were in flight together, each was due one period after the previous one, and none was early
+    assert (sent.count, sent.failed, len(calls)) == (40, 0, 40)
+    dues = sorted(due for due, _ in calls)
+    assert [due - dues[0] for due in dues] == pytest.approx([number / 200 for number in range(40)], abs=1e-6)
+    assert all(called > due - 0.001 for due, called in calls)
     assert sent.took_p50_ms >= 50
 
 

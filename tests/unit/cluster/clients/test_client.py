@@ -333,13 +333,18 @@ def test_a_task_is_not_dead_because_one_node_has_not_heard_of_its_end(
     assert [one.value for one in group.results(timeout_s=5)] == [3]
 
 
-def test_results_of_ended_tasks_are_not_held_up_by_those_who_wait(client: Client) -> None:
+def test_results_of_ended_tasks_are_not_held_up_by_those_who_wait(client: Client, log: SharedLog) -> None:
     later = client.submit_many("later", [()] * 60)
     with ThreadPoolExecutor(60) as threads:
-        waiting = [threads.submit(client.wait, [one.key], 1.5) for one in later]
+        waiting = [threads.submit(client.wait, [one.key], 30) for one in later]
         ended = [client.submit("add", number, 1) for number in range(5)]
-        assert [one.result(timeout_s=1.0) for one in ended] == [1, 2, 3, 4, 5]
-        assert {type(one.exception()) for one in waiting} == {WaitTimeout}
+        # The timeout is shorter than the 5 s for which one Wait call can occupy a server thread.
+        assert [one.result(timeout_s=3.0) for one in ended] == [1, 2, 3, 4, 5]
+        assert not any(one.done() for one in waiting)
+        with log.changed:
+            log.results |= {one.key: encode_value(None) for one in later}
+            log.changed.notify_all()
+        assert {one.exception() for one in waiting} == {None}
 
 
 def test_a_field_of_a_wrong_type_is_refused_before_the_task_joins_others(client: Client) -> None:
@@ -411,9 +416,8 @@ def test_one_client_serves_loops_one_after_another_and_in_threads(nodes: Nodes) 
 
 
 def test_threads_that_share_a_client_each_end_within_its_time(log: SharedLog) -> None:
-    began = time.monotonic()
-
     def submit(_: int) -> float:
+        began = time.monotonic()
         with pytest.raises(Unavailable):
             client.submit("add", 1)
         return time.monotonic() - began

@@ -29,8 +29,11 @@ def played(make: Callable[[Visitor], Awaitable[Json]], story: Callable[[Feeds], 
 
 def test_many_readers_cost_one_question() -> None:
     asked = []
+    may_update = asyncio.Event()
 
     async def make(visitor: Visitor) -> Json:
+        if asked:
+            await may_update.wait()
         asked.append(visitor)
         await asyncio.sleep(0)
         return {"number": len(asked)}
@@ -40,6 +43,7 @@ def test_many_readers_cost_one_question() -> None:
         told = await asyncio.gather(*(anext(reader) for reader in readers))
         assert len(set(told)) == 1
         assert json.loads(told[0].partition("data: ")[2])["number"] == len(asked) == 1
+        may_update.set()
         assert "data: " in await anext(readers[0])
         for reader in readers:
             await reader.aclose()  # type: ignore[attr-defined]
@@ -48,17 +52,19 @@ def test_many_readers_cost_one_question() -> None:
 
 
 def test_a_part_that_fails_says_so_and_goes_on() -> None:
-    turns = iter([ValueError("a fault of ours"), {"well": True}])
+    errors = [ValueError("a fault of ours")]
+    may_recover = asyncio.Event()  # a slow reader skips states, so the error must last until it has been read
 
     async def make(_visitor: Visitor) -> Json:
-        turn = next(turns, {})
-        if isinstance(turn, Exception):
-            raise turn
-        return turn
+        if errors:
+            raise errors.pop()
+        await may_recover.wait()
+        return {"well": True}
 
     async def story(feeds: Feeds) -> None:
         reader = feeds.stream(["lanes"], ANN)
         assert "could not load this part of the page: ValueError" in await anext(reader)
+        may_recover.set()
         assert '"well": true' in await anext(reader)
         feeds.close()
         assert [told async for told in reader][1:] == []
