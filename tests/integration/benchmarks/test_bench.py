@@ -89,7 +89,10 @@ def test_latency_benchmark_measures_the_time_from_submit_to_start(kafka: str, tm
     assert not (tmp_path / "latency" / "cluster").exists()
 
 
-def test_flood_benchmark_records_samples_and_draws_a_chart(kafka: str, tmp_path: Path) -> None:
+def test_flood_benchmark_records_samples_and_draws_a_chart(
+    kafka: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lanes, "LAST_START_WITHIN_S", 30.0)  # or the run may end before the first worker has started
     with running_cluster(tmp_path / "cluster", FLOOD_HANDLERS, kafka, nodes=1) as running:
         run = lanes.run_flood(running.client, "sleep_long", tmp_path / "moments", short_s=0.5)
     assert len(run.flood.shorts) == 5

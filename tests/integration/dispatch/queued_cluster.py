@@ -124,9 +124,15 @@ class QueuedCluster:
 
     def counted(self, counter: str, *names: str) -> list[int]:
         """Return a counter of each of these nodes, by default of the voters."""
-        with Client(",".join(self.nodes[name]["api"] for name in names or VOTERS)) as client:
-            views = {view.name: view for view in client.nodes()}
-        return [views[name].counters[counter] for name in names or VOTERS]
+        names, counts = names or VOTERS, dict[str, int]()
+        with Client(",".join(self.nodes[name]["api"] for name in names)) as client:
+
+            def have_all_replied() -> bool:  # the client omits nodes that reply late
+                counts.update({view.name: view.counters[counter] for view in client.nodes()})
+                return counts.keys() >= set(names)
+
+            until(have_all_replied, f"{names} have replied")
+        return [counts[name] for name in names]
 
     def owned(self, name: str) -> set[int]:
         return owned(Path(self.nodes[name]["data_dir"]) / "node.log")

@@ -7,9 +7,11 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import Any, TypeVar
+from unittest.mock import patch
 
 from confluent_kafka import TopicPartition
 
+from quorate.cluster.kafka.consuming import rereading, saving
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
@@ -21,6 +23,7 @@ from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
 
 WITHIN_S = 30.0
+STEP_S = 20.0  # replaces the scanner's short timeouts for steps that must succeed
 QUEUE = QueueId("works")
 GRANT = Grant(1, is_clean=True)
 
@@ -103,15 +106,19 @@ class ScannedLog:
         until(lambda: len(self.keys(opened)) >= count)
         return self.keys(opened)
 
-    def hand_over(self, progress: Progress) -> None:
+    def hand_over(self, progress: Progress, within_s: float = STEP_S) -> None:
         self.scanner.assign({0: GRANT._replace(is_leaving=True)})
         assert Leaving(progress.partition) in self.events
         assert not self.scanner.has_released(0, GRANT.epoch)
-        self.scanner.save(progress._replace(is_last=True))
+        with patch.object(saving, "HANDOVER_WITHIN_S", within_s):
+            self.scanner.save(progress._replace(is_last=True))
         until(lambda: self.scanner.has_released(0, GRANT.epoch))
 
-    def reread(self, topic: str, first: int, stop: int, bytes_max: int = 1 << 20, number: int = 0) -> Fetched:
+    def reread(
+        self, topic: str, first: int, stop: int, bytes_max: int = 1 << 20, number: int = 0, within_s: float = STEP_S
+    ) -> Fetched:
         request = Reread(len(self.events), topic, number, first, stop, bytes_max)
-        self.scanner.reread(request)
+        with patch.object(rereading, "ANSWER_WITHIN_S", within_s):
+            self.scanner.reread(request)
         [answer] = until(lambda: [each for each in self.of(Fetched) if each.request == request])
         return answer

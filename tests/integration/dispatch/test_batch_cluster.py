@@ -59,7 +59,7 @@ def test_a_backlog_in_all_partitions_forms_full_batches(client: Client, log: Pat
 
 def test_a_waiting_batch_blocks_no_other_handler_and_its_tasks_can_be_cancelled(client: Client, log: Path) -> None:
     cancelled, waiting = client.submit_many("batched", [(str(log), "raise"), (str(log), "ok")])
-    until(lambda: sum(lane.queued for lane in client.lanes()[0].lanes) >= 2, "the tasks are queued")
+    until(lambda: sum(lane.queued for view in client.lanes() for lane in view.lanes) >= 2, "the tasks are queued")
     assert client.submit("unbatched").result(WITHIN_S) == "unbatched"
     assert cancelled.cancel()
     run(client, "batched", log, OTHERS)

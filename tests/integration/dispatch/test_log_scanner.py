@@ -89,7 +89,10 @@ def test_a_large_backlog_does_not_starve_another_partition(log: ScannedLog, kafk
     assert log.await_keys(30_001).index(1_000_000) < 20_000
 
 
-def test_progress_of_a_lost_assignment_is_not_committed(log: ScannedLog, kafka: str, topic: str) -> None:
+def test_progress_of_a_lost_assignment_is_not_committed(
+    log: ScannedLog, kafka: str, topic: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.cluster.kafka.consuming.log_scanner.STOP_S", WITHIN_S)
     lost = log.open()
     log.await_keys(RECORDS)
     opened = log.open(Grant(2, is_clean=False))
@@ -169,7 +172,7 @@ def test_progress_waits_for_a_flush_that_began_after_it(kafka: str, topic: str, 
         until(lambda: committed(kafka, topic).metadata)
         assert committed(kafka, topic).offset == 20
         # A handover does not wait forever for a flush
-        log.hand_over(Progress(partition, 30))
+        log.hand_over(Progress(partition, 30), within_s=1.0)
         assert committed(kafka, topic).offset == 20
         begun[2].set_result(None)
 
@@ -229,7 +232,7 @@ def test_only_committed_records_are_deleted(kafka: str, topic: str, topic_prefix
 
 def test_a_missing_broker_is_reported_and_a_reread_fails() -> None:
     with ScannedLog(f"127.0.0.1:{free_ports(1)[0]}", "q") as log:
-        assert log.reread("q.tasks", 3, 4)[1:] == ([], 3)
+        assert log.reread("q.tasks", 3, 4, within_s=1.0)[1:] == ([], 3)
         assert "no Kafka broker answers" in until(lambda: log.scanner.trouble)
         assert log.scanner.refusal == "", "an outage must not make the node report that it is not ready"
         assert log.scanner.partition_count == 0

@@ -125,4 +125,4 @@ def test_a_new_leader_takes_over_from_a_dead_one_and_a_lone_node_is_cut_off(memb
     until(lambda: third.keeper.is_cut_off)
     assert len(third.keeper.numbers) == 3
     assert not third.keeper.leave(LEASE_S)
-    assert third.keeper.numbers == []
+    until(lambda: third.keeper.numbers == [])

@@ -26,7 +26,7 @@ def test_a_purge_abandoned_without_a_quorum_is_not_applied_later(cluster):
     api = cluster.describe()["nodes"][0]["api"]
     with Client(api, timeout_s=WITHIN_S) as client, grpc.insecure_channel(api) as channel:
         cluster.kill("node2")
-        until(lambda: not client.nodes()[0].leader, "node1 knows that it is alone", WITHIN_S)
+        until(lambda: any(not view.leader for view in client.nodes()), "node1 knows that it is alone", WITHIN_S)
 
         def purge(subject, timeout_s):
             request = request_of(CALLS["ChangeLimit"], {"verb": "purge", "subject": subject})

@@ -204,7 +204,7 @@ def test_a_delayed_task_runs_now_and_not_again_at_its_old_time(nodes: Nodes, tmp
     assert nodes.command("queue", "run", late.key) == f"{late.key} is due now\n"
     nodes.await_queue("look_up", 1, 0, "paused")
     for client in nodes.each:
-        assert client.status(late.key).state is TaskState.WAITING
+        until(lambda: client.status(late.key).state is TaskState.WAITING, "it is waiting")  # noqa: B023
         assert keys_of(listed(client, "delayed")) == [soon.key]
         until(lambda: [one.key for one in client.delayed().tasks] == [soon.key], "it has left the list")  # noqa: B023
     assert keys_of(listed(nodes.client, "waiting", tenant="ann")) == [late.key]

@@ -16,7 +16,10 @@ pytestmark = pytest.mark.integration
 OLD, NEW = "total:old", "total:new"
 
 
-def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_returned(tmp_path: Path) -> None:
+def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_returned(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.cluster.node.limits.held_shares.REQUEST_TIMEOUT_S", 30.0)
     with KeyService(free_addresses(1)[0], [], tmp_path) as keys:
         keys.wait_ready()
         held = HeldShares(keys)

@@ -135,7 +135,7 @@ def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_
     assert steered.runs(free) == [1] * TASKS
     assert steered.runs(held) == [0] * TASKS
     assert steered.states(held) == {TaskState.WAITING}
-    assert codes(steered.client, held[0]) == ["handler-paused"]
+    until(lambda: codes(steered.client, held[0]) == ["handler-paused"], "the pause is the only reason")
     # When
     steered.client.resume("handler:held")
     steered.client.wait(held, WITHIN_S)
@@ -330,10 +330,12 @@ def test_any_node_reports_the_progress_and_output_of_a_task(steered: Steered, tm
             assert why.sentence.endswith("; progress: 3 of 10 reading")
     gate.touch()
     assert steered.client.result(key, WITHIN_S) == "ended"
-    view = steered.client.output(key)
-    assert view is not None
-    assert f"printed by {key}" in view.text
-    assert f"logged by {key}" in view.text
+
+    def has_output() -> bool:  # the client omits nodes that reply late
+        view = steered.client.output(key)
+        return view is not None and f"printed by {key}" in view.text and f"logged by {key}" in view.text
+
+    until(has_output, "the output has the printed line and the logged line")
     assert steered.client.status(key).progress is None
 
 
