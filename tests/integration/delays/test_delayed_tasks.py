@@ -91,6 +91,7 @@ def test_the_status_of_a_delayed_task_has_its_due_time_and_mode(harness: Cluster
     at = datetime.now(UTC) + timedelta(days=200)
     far = harness.client.submit("note", str(harness.file), 0, at=at, when_due="requeue")
     soon = harness.client.submit("note", str(harness.file), 0, delay_s=0.5)
+    until(lambda: far.status().state is TaskState.DELAYED, "a lookup finishes in time", WITHIN_S)
     told = far.status()
     assert (told.state, told.when_due) == (TaskState.DELAYED, "requeue")
     assert 0 <= told.due_ms / 1000 - at.timestamp() < 0.002

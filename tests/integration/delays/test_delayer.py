@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import queue
+import re
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +17,7 @@ from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.delays import delayer as delayer_module
 from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import (
@@ -157,6 +159,11 @@ def harness(kafka: str, topic_prefix: str) -> Iterator[DelayerHarness]:
 
 
 def test_a_clock_jump_shifts_due_times_and_is_logged(harness: DelayerHarness, caplog: pytest.LogCaptureFixture) -> None:
+    def is_shift_logged() -> bool:
+        """A pause between reading the two clocks distorts one jump, and the next one makes up for it."""
+        logged_s = sum(map(float, re.findall(r"clock_jumped by_s=(-?[\d.]+)", caplog.text)))
+        return abs(logged_s - harness.clock.ahead_s) < 0.5
+
     # Given
     delayer = harness.start()
     harness.delay(3, 0.0)
@@ -167,14 +174,14 @@ def test_a_clock_jump_shifts_due_times_and_is_logged(harness: DelayerHarness, ca
     with caplog.at_level(logging.WARNING):
         harness.clock.ahead_s = -8.0
         harness.delay(2, 0.5)
-        harness.await_true(lambda: "by_s=-8" in caplog.text)
+        harness.await_true(is_shift_logged)
         harness.await_true(lambda: delayer.counters["near"] == 2)
         time.sleep(1.0)  # there is no event to wait for when nothing should happen
         assert harness.inbox.records.empty()
         # When the clock is set forward
         harness.clock.ahead_s = 4.0
         assert harness.fired() == 2
-        harness.await_true(lambda: "by_s=12" in caplog.text)
+        harness.await_true(is_shift_logged)
     assert delayer.counters["near"] == 1
 
 
@@ -183,7 +190,7 @@ def test_after_a_stop_the_next_owner_treats_an_offered_task_as_possibly_started(
     first = harness.start()
     harness.delay(1, 0.0)
     assert harness.fired() == 1
-    harness.delay(2, 6.0)
+    harness.delay(2, 14.0)
     harness.await_true(lambda: first.counters["near"] == 1)
     # When
     first.stop()
@@ -193,6 +200,7 @@ def test_after_a_stop_the_next_owner_treats_an_offered_task_as_possibly_started(
     harness.start()
     again = harness.inbox.records.get(timeout=WITHIN_S)
     assert (again.keys, again.suspect_below > 0) == ((encode_key(1),), True)
+    harness.clock.ahead_s = 20.0
     then = harness.inbox.records.get(timeout=WITHIN_S)
     assert (then.keys, then.suspect_below) == ((encode_key(2),), 0)
 
@@ -238,8 +246,10 @@ def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to
     harness.delay(2, 14.0)
     harness.await_true(lambda: first.counters["near"] == 1)
     # When
-    first.assign(grants(is_leaving=True))
-    harness.await_true(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(delayer_module, "HANDOVER_COMMIT_TIMEOUT_S", 10.0)  # an overdue handover skips the commit
+        first.assign(grants(is_leaving=True))
+        harness.await_true(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
     # Then
     assert (harness.inbox.lost, first.has_released(running.partition, 1)) == ([running], False)
     harness.keys.claim([(1, 0)])

@@ -14,7 +14,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits import steered_handlers
-from tests.integration.limits.test_steering import codes, until
+from tests.integration.limits.test_steering import await_limit, codes, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -44,9 +44,10 @@ class Left:
         self.client = Client(",".join(self.apis))
         for name in ("resize", "gone"):
             self.client.pause(f"handler:{name}")
+            await_limit(self.apis, f"handler:{name}")
         self.keys = {name: self.submit(name) for name in ("resize", "gone")}
         self.client.pause("source:plugins/old")
-        until(lambda: not any("gone" in view.handlers for view in self.client.nodes()), "no node has them")
+        until(lambda: ["gone" in view.handlers for view in self.client.nodes()] == [False] * 2, "no node has them")
         for name in ("resize", "gone"):
             self.client.resume(f"handler:{name}")
 

@@ -50,8 +50,11 @@ class Group:
         return Client(",".join(self.apis[first:] + self.apis[:first]), timeout_s=WITHIN_S)
 
     def kill_leader(self) -> None:
+        deadline = time.monotonic() + WITHIN_S
         with self.client() as client:
-            leader = next(view.name for view in client.nodes() if view.is_leader)
+            while not (leader := next((view.name for view in client.nodes() if view.is_leader), "")):
+                assert time.monotonic() < deadline, "no leader was elected"
+                time.sleep(0.05)
         self.cluster.kill(leader)
 
     def ran(self) -> set[int]:

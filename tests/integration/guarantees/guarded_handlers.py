@@ -17,7 +17,8 @@ def note(folder: str, key: int, line: str) -> None:
 
 
 def has_effect(folder: str, key: int) -> bool:
-    return "effect" in (Path(folder) / str(key)).read_text().split()
+    path = Path(folder) / str(key)
+    return path.exists() and "effect" in path.read_text().split()
 
 
 def _hang(folder: str, key: int) -> None:

@@ -61,6 +61,6 @@ def kills_its_worker(folder: str, context: Context) -> None:
 
 
 @handler(timeout_s=0.2, retry=Retry(max_attempts=2, base_s=0.1))
-def is_too_slow(folder: str, context: Context) -> None:
-    _note(folder, context)
+def is_too_slow(folder: str) -> None:
+    """Record nothing, because the timeout can expire before the first line runs."""
     time.sleep(30)

@@ -73,7 +73,6 @@ def test_a_successful_exactly_once_task_runs_once_without_a_check(harness: Clust
 
 def test_check_when_always_runs_the_check_before_the_first_attempt(harness: ClusterHarness) -> None:
     key = harness.submit("always_asked", "")
-    (harness.folder / str(key)).touch()
     assert harness.ended(key) is TaskState.DONE
     assert harness.lines(key)[-2:] == ["check-False", "run-1"]
 

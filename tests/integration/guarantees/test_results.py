@@ -49,7 +49,10 @@ class ClusterHarness:
         self.client = Client(",".join(self.apis), timeout_s=WITHIN_S)
 
     def kill_leader(self) -> str:
-        leader = next(view for view in self.client.nodes() if view.is_leader)
+        deadline = time.monotonic() + WITHIN_S
+        while (leader := next((view for view in self.client.nodes() if view.is_leader), None)) is None:
+            assert time.monotonic() < deadline, "no leader was elected"
+            time.sleep(0.05)
         self.cluster.kill(leader.name)
         return leader.api
 

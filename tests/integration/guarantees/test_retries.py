@@ -121,7 +121,7 @@ def test_a_task_that_kills_its_worker_thrice_is_dead(harness: ClusterHarness) ->
 def test_a_timeout_uses_an_attempt(harness: ClusterHarness) -> None:
     key = harness.submit("is_too_slow")
     assert harness.ended(key) == [TaskState.DEAD]
-    assert harness.attempts(key) == [1, 2]
+    assert [one.attempt for one in harness.dead(key).attempts] == [1, 2]
 
 
 def test_retries_wait_in_kafka_while_the_node_is_killed(harness: ClusterHarness) -> None:
