@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Limits
+from quorate.executor.runners import supervisor
 from tests.integration.key_service.raw_peer import Loop
 from tests.integration.runners.runner_driver import Runner
 from tests.integration.standalone_executor.executor_harness import HANDLERS, ExecutorHarness
@@ -43,6 +44,12 @@ def make_harness(module: str) -> Iterator[Callable[..., ExecutorHarness]]:
             return made
 
         yield make
+
+
+@pytest.fixture
+def wait_for_exit_codes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give a fork server on a busy machine time to report a worker's exit code before it counts as unknown."""
+    monkeypatch.setattr(supervisor, "EXIT_CODE_WAIT_S", 10.0)
 
 
 @pytest.fixture

@@ -105,8 +105,8 @@ def say_farewell():
         time.sleep(0.2)
         open(os.path.join(where, f"farewell {os.getpid()}"), "w").close()
 
-def wait_until(path):
-    while not os.path.exists(path): time.sleep(0.002)
+def wait_until(path, every_s=0.002):
+    while not os.path.exists(path): time.sleep(every_s)
 
 @handler
 def wait_for(path, started):
@@ -122,9 +122,9 @@ def wait_in_thread(path, started):
 
 @handler(lane="io-short", threads=True, timeout_s=0.2)
 def deaf_thread(path):
-    while not os.path.exists(path):
+    while True:
         try:
-            time.sleep(0.01)
+            return wait_until(path, 0.01)  # the interrupt can also arrive during the file check
         except BaseException:
             pass
 
@@ -167,9 +167,9 @@ def fork_and_stay(path):
 
 @handler
 def deaf(started, path):
-    open(started, "w").close()
     while not os.path.exists(path):
         try:
+            open(started, "w").close()  # inside the try, because tests cancel as soon as the file exists
             time.sleep(60)
         except BaseException:
             pass
@@ -308,6 +308,10 @@ class ExecutorHarness:
         outcome = self.run(handler, *args, **kwargs)
         assert outcome.status is Status.DONE, outcome
         return None if outcome.result is None else decode_value(outcome.result)
+
+    def await_pids(self) -> None:
+        """Wait until the fork server has reported every worker's process ID. A worker can be ready before that."""
+        await_that(lambda: all(runner.pid for runner in self.executor.statistics().runners), "a worker has no pid")
 
     def pids(self) -> set[int]:
         return {runner.pid for runner in self.executor.statistics().runners if runner.pid}

@@ -73,6 +73,7 @@ def test_a_partial_batch_starts_after_its_wait_and_none_means_success(harness: E
         ("batched_limited", "deaf", Status.TIMED_OUT, "its process was killed"),
     ],
 )
+@pytest.mark.usefixtures("wait_for_exit_codes")
 def test_the_failure_of_a_call_is_shared(
     harness: ExecutorHarness, log: Path, handler: str, deed: str, status: Status, text: str
 ) -> None:

@@ -24,7 +24,7 @@ from quorate.executor import (
     owner_thread,
 )
 from quorate.executor.encoding.payload import lost_value
-from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file
 
 pytestmark = pytest.mark.integration
 
@@ -78,6 +78,7 @@ def test_soft_time_out_keeps_the_worker(make_harness: Make, name: str) -> None:
 @pytest.mark.parametrize("name", ["hard", "hard_in_c"])
 def test_hard_time_out_kills_the_worker_and_nothing_else(make_harness: Make, name: str) -> None:
     one = make_harness()
+    one.await_pids()
     before = one.pids()
     outcome = one.run(name)
     assert (outcome.status, "killed" in (outcome.error or "")) == (Status.TIMED_OUT, True)
@@ -115,7 +116,7 @@ def test_threads_and_coroutines_are_cancelled_one_by_one(make_harness: Make, tmp
     two = [one.offer(name, str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
         await_file(tmp_path / f"started{n}")
-    await_that(lambda: all(runner.pid for runner in one.executor.statistics().runners), "a process does not start")
+    one.await_pids()
     before = one.pids()
     assert one.executor.cancel(two[0])
     assert one.outcome(two[0]).status is Status.CANCELLED
@@ -161,6 +162,7 @@ def test_stop_waits_for_the_stop_hooks_of_idle_workers_but_not_for_tasks_beyond_
     monkeypatch.setenv("FAREWELL", str(tmp_path))
     idle, busy = make_harness(), make_harness()
     idle.value("add", 1, 1)
+    idle.await_pids()
     pids = {runner.pid for runner in idle.executor.statistics().runners if runner.state == "ready"}
     running = busy.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
     await_file(tmp_path / "started")
@@ -177,7 +179,7 @@ def test_stop_under_load_gives_each_task_one_outcome(make_harness: Make) -> None
     one = make_harness(2)
     one.value("add", 1, 1)
     offered = one.offer_many("add", [(number, 1) for number in range(3000)])
-    one.executor.stop(0.5)
+    one.executor.stop(WAIT_S)
     assert {one.outcomes[seq].status for seq in offered} <= {Status.DONE, Status.RETURNED}
 
 

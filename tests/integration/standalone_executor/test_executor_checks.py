@@ -72,14 +72,23 @@ async def broken_async(how, *rest):
     if how == "hangs": await asyncio.sleep(60)
     return broken(how, *rest)
 
-@handler(check=broken, check_timeout_s=0.3)
+@handler(check=broken)
 def breaks_in_process(how, *rest): pass
 
-@handler(check=broken, check_timeout_s=0.3, lane="io-short", threads=True)
+@handler(check=broken, lane="io-short", threads=True)
 def breaks_in_thread(how, *rest): pass
 
-@handler(check=broken_async, check_timeout_s=0.3)
+@handler(check=broken_async)
 async def breaks_in_loop(how, *rest): pass
+
+@handler(check=broken, check_timeout_s=0.3)
+def hangs_in_process(how, *rest): pass
+
+@handler(check=broken, check_timeout_s=0.3, lane="io-short", threads=True)
+def hangs_in_thread(how, *rest): pass
+
+@handler(check=broken_async, check_timeout_s=0.3)
+async def hangs_in_loop(how, *rest): pass
 
 @handler(check=broken)
 def slow(how, *rest): time.sleep(0.001)
@@ -179,9 +188,12 @@ def test_true_false_and_none_map_to_done_not_done_and_unknown(harness: CheckHarn
     ],
 )
 @pytest.mark.parametrize("handler", ["breaks_in_process", "breaks_in_thread", "breaks_in_loop"])
+@pytest.mark.usefixtures("wait_for_exit_codes")
 def test_any_check_failure_yields_unknown(
     harness: CheckHarness, handler: str, how: str, status: Status, why: str
 ) -> None:
+    if how == "hangs":  # only these checks have a short timeout
+        handler = handler.replace("breaks", "hangs")
     outcome = harness.ask(handler, how)
     assert outcome.status is status, outcome
     assert outcome.checked is not None
@@ -192,9 +204,9 @@ def test_any_check_failure_yields_unknown(
 
 
 def test_a_check_that_ignores_its_timeout_is_killed(harness: CheckHarness) -> None:
-    outcome = harness.ask("breaks_in_process", "listens to nobody")
+    outcome = harness.ask("hangs_in_process", "listens to nobody")
     assert outcome.status is Status.TIMED_OUT
-    assert outcome.checked == (Answer.UNKNOWN, "the check of 'breaks_in_process' did not answer within 0.3 s")
+    assert outcome.checked == (Answer.UNKNOWN, "the check of 'hangs_in_process' did not answer within 0.3 s")
 
 
 @pytest.mark.parametrize("handler", ["unchecked", "once", "nobody"])

@@ -35,6 +35,7 @@ def settle_as_brief(one: ExecutorHarness, handler: str, *args: object) -> None:
 @pytest.mark.parametrize(
     ("handler", "how"), [("segfault", "SIGSEGV"), ("leave_at_once", "exit code 7"), ("close_everything", "ended")]
 )
+@pytest.mark.usefixtures("wait_for_exit_codes")
 def test_a_crash_costs_only_its_own_task_and_reports_the_cause(make_harness: Make, handler: str, how: str) -> None:
     one = make_harness()
     died = one.run(handler)
@@ -61,6 +62,7 @@ def test_a_kill_from_outside_fails_only_the_task_in_that_worker(make_harness: Ma
     runs = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
         await_file(tmp_path / f"started{n}")
+    one.await_pids()
     busy = [runner.pid for runner in one.executor.statistics().runners if runner.running]
     kill(busy[0])
     one.until(lambda: len(one.outcomes) == 1, "nothing died")
@@ -75,6 +77,7 @@ def test_a_forked_copy_that_returns_from_the_handler_reports_nothing(make_harnes
     assert one.value("add", 1, 2) == 3
 
 
+@pytest.mark.usefixtures("wait_for_exit_codes")
 def test_a_forked_copy_that_outlives_its_worker_does_not_hide_the_death(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
     died = one.run("fork_and_stay", str(tmp_path / "go"))
@@ -205,7 +208,7 @@ def test_a_warm_spare_takes_over_immediately(make_harness: Make, tmp_path: Path,
     kill(one.value("pid"))
     for _ in range(2):
         assert one.value("add", 1, 2) == 3
-    assert ready() == 2
+    await_that(lambda: ready() == 2, "only the two surviving workers should be ready")
 
 
 def test_no_process_remains_when_the_program_is_killed(tmp_path: Path, module: str) -> None:

@@ -73,8 +73,9 @@ def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
     one = make_harness(3)
     other = "wait_in_thread" if handler == "wait_for" else "wait_for"
     free = begin(one, other, tmp_path, "free", lease=0)
-    until_s = hold(one, for_s=SOON_S)
+    hold(one)  # starting a worker can take longer than the short lease
     leased = begin(one, handler, tmp_path, "leased", lease=LEASE)
+    until_s = hold(one, for_s=SOON_S)
     # Then
     assert one.outcome(leased).status is Status.LOST
     assert time.monotonic() < until_s
@@ -90,9 +91,10 @@ def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
 
 def test_a_handler_that_holds_the_gil_is_killed_before_its_lease_expires(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
-    until_s = hold(one, for_s=SOON_S)
+    hold(one)
     seq = one.offer("keep_the_interpreter", str(tmp_path / "started"), lease=LEASE)
     await_file(tmp_path / "started")
+    until_s = hold(one, for_s=SOON_S)
     assert one.outcome(seq).status is Status.LOST
     assert time.monotonic() < until_s
 
@@ -128,13 +130,12 @@ def test_a_new_lease_immediately_returns_paused_tasks_of_the_old_one(make_harnes
 def test_return_or_interrupt_returns_queued_tasks_and_cancels_running_ones(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
     running = begin(one, "wait_for", tmp_path, "started", lease=0)
+    one.executor.tune(Limits(paused_handlers=frozenset({"wait_for"})))  # keeps the next tasks queued
     waiting = one.offer_many("wait_for", [(str(tmp_path / "go"), str(tmp_path / f"n{n}")) for n in range(40)])
     one.executor.return_or_interrupt([running, *waiting, 999_999], kill_after_s=5.0)
     assert one.outcome(running).status is Status.CANCELLED
-    for seq, n in zip(waiting, range(40), strict=True):
-        began = (tmp_path / f"n{n}").exists()
-        assert one.outcome(seq).status is (Status.CANCELLED if began else Status.RETURNED)
-    assert sum(one.outcomes[seq].status is Status.RETURNED for seq in waiting) >= 36
+    assert [one.outcome(seq).status for seq in waiting] == [Status.RETURNED] * 40
+    assert not any((tmp_path / f"n{n}").exists() for n in range(40))
 
 
 @pytest.mark.parametrize("handler", ["add", "nothing"])
@@ -170,6 +171,7 @@ def form_of(handler: str) -> Form:
 
 
 def runner_of(one: ExecutorHarness, form: Form) -> int:
+    one.await_pids()
     (pid,) = [each.pid for each in one.executor.statistics().runners if each.form is form]
     return pid
 

@@ -19,7 +19,7 @@ from tests.integration.standalone_executor.executor_harness import (
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
 
 HANDLERS = """
-import asyncio, glob, os, subprocess, time
+import asyncio, glob, os, signal, subprocess, time
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from quorate import handler, on_worker_start
@@ -51,8 +51,13 @@ def note_and_stay(folder):
 
 @handler(timeout_s=0.3)
 def has_a_pool(folder):
+    # Starting the pool can take longer than the timeout, so suspend the worker's timer meanwhile.
+    left_s, _ = signal.setitimer(signal.ITIMER_REAL, 0)
     with ProcessPoolExecutor(2) as pool:
-        list(pool.map(note_and_stay, [folder] * 2))
+        results = pool.map(note_and_stay, [folder] * 2)
+        while not glob.glob(folder + '/*.pid'): time.sleep(0.005)
+        signal.setitimer(signal.ITIMER_REAL, left_s)
+        list(results)
 
 class Odd(Exception):
     def __init__(self, one, *, other): super().__init__(); self.one = one

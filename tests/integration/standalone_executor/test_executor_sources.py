@@ -112,7 +112,8 @@ def test_a_reload_under_load_runs_every_task_exactly_once(shop: Callable[..., Sh
     for version in ("2", "3", "4"):
         made.load("one", version, STAMP.format(version=version, then="pass"))
         send_until(lambda version=version: made.state("one")[0] == version)  # type: ignore[misc]
-        send_until(lambda: len(sent) % 500 == 0)
+        goal = len(sent) + 250  # more than can be unfinished, so the new version runs some of them
+        send_until(lambda goal=goal: len(sent) >= goal)  # type: ignore[misc]
     harness.until(lambda: len(harness.outcomes) == len(sent), "not all ended")
     held.unlink()
     harness.outcome(old)

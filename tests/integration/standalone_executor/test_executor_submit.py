@@ -115,6 +115,7 @@ def test_functions_of_any_module_run_in_another_process(executor: Executor, func
     assert "functions_under_test:double" in {label.handler for label in executor.labels()}
 
 
+@pytest.mark.usefixtures("wait_for_exit_codes")
 def test_failures_are_raised_by_the_future(executor: Executor, functions: ModuleType) -> None:
     with pytest.raises(TaskFailed, match="ValueError: broken on purpose") as failed:
         executor.submit(functions.fail).result(WAIT_S)
@@ -244,6 +245,7 @@ def test_a_future_is_cancelled_while_it_waits_and_while_it_runs(
 ) -> None:
     running = executor.submit(functions.wait_for, str(tmp_path / "never"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
+    executor.tune(Limits(paused_handlers=frozenset({"functions_under_test:wait_for"})))  # keeps the next task queued
     waiting = executor.submit(functions.wait_for, str(tmp_path / "never"), str(tmp_path / "another"))
     assert waiting.cancel()
     assert running.cancel()

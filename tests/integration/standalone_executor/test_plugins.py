@@ -204,11 +204,16 @@ def test_a_plugin_cannot_be_swapped_between_verification_and_loading(tmp_path: P
     replacing = threading.Thread(target=replace)
     replacing.start()
     loaded: list[Source] = []
+
+    def load() -> bool:
+        PluginDirectory(folder, tmp_path / "store", load=loaded.append, unload=print, failed=print, key=key).load_all()
+        return bool(loaded)
+
     try:
         for _ in range(500):
-            PluginDirectory(
-                folder, tmp_path / "store", load=loaded.append, unload=print, failed=print, key=key
-            ).load_all()
+            load()
+        # The other thread may have been suspended all along, with the unsigned file in place.
+        await_that(load, "the signed plugin was never loaded")
     finally:
         stopping.set()
         replacing.join()
