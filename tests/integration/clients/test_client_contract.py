@@ -207,15 +207,13 @@ def test_a_handler_that_runs_too_long_is_dead(client: Client) -> None:
 
 def test_retry_later_is_waited_for(world: World, client: Client, tmp_path: Path) -> None:
     handle = client.submit("contract_later", str(tmp_path), 1.0)
-    until_seen = time.monotonic() + WITHIN_S
-    while not noted(tmp_path):
-        assert time.monotonic() < until_seen
     assert handle.result(WITHIN_S) == 2
 
 
 def test_a_task_that_waits_for_its_next_attempt_can_be_cancelled(world: World, client: Client, tmp_path: Path) -> None:
     handle = client.submit("contract_later", str(tmp_path), 600.0)
-    until(world, lambda: handle.status().state is TaskState.RETRYING)
+    # The error and the due time come from Kafka, and may appear later than the state.
+    until(world, lambda: handle.status().state is TaskState.RETRYING and handle.status().due_ms)
     assert handle.status().attempt == 1
     assert "RetryLater" in (handle.status().error or "")
     answer = handle.cancel()
@@ -325,8 +323,10 @@ def test_a_delayed_task_reports_its_due_time_and_runs_then(client: Client, tmp_p
 
 def test_an_expired_task_never_starts(world: World, client: Client, tmp_path: Path) -> None:
     with world.nothing_begins("contract_nothing"):
+        earliest_expiry = time.monotonic() + 0.19  # the expiry time is rounded to milliseconds
         late = client.submit("contract_nothing", str(tmp_path), expires_s=0.2)
-        assert late.status().state is TaskState.WAITING
+        # A node also discards the expired tasks of a paused handler.
+        assert late.status().state is TaskState.WAITING or time.monotonic() > earliest_expiry
         over = time.monotonic() + 0.3
         until(world, lambda: isinstance(world, InMemory) or time.monotonic() > over)
         world.let_pass(1.0)

@@ -136,8 +136,8 @@ def test_a_remote_worker_replaces_a_dropped_connection(monkeypatch: pytest.Monke
         ):
             await_that(lambda: "echo" in harness.executor.handlers, "the worker did not connect")
             assert harness.value("echo", "before") == "before"  # the worker now knows its session
-            nat.drop()
             dropped = len(nat.connections)
+            nat.drop()
             await_that(lambda: len(nat.connections) > dropped, "the worker did not reconnect")
             assert harness.value("echo", "again") == "again"
     finally:

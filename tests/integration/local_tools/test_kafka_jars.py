@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.kafka_jars import BrokerError, kafka_jars
+from tests.integration.standalone_executor.executor_harness import await_that
 
 pytestmark = pytest.mark.integration
 
@@ -25,13 +26,14 @@ def test_a_second_download_waits_and_reuses_the_first(busy: Path, caplog: pytest
         fcntl.flock(lock, fcntl.LOCK_EX)
 
         def arrived() -> None:
+            await_that(lambda: "waiting for it to finish" in caplog.text, "the second download does not wait")
             (busy / "kafka-0.0").mkdir()
             fcntl.flock(lock, fcntl.LOCK_UN)
 
-        timer = threading.Timer(0.5, arrived)
-        timer.start()
+        first = threading.Thread(target=arrived)
+        first.start()
         assert kafka_jars("0.0", timeout_s=30.0) == busy / "kafka-0.0"
-        timer.join()
+        first.join()
     assert "another process is downloading Kafka; waiting for it to finish" in caplog.text
 
 

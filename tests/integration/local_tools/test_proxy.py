@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import queue
 import socket
 import threading
@@ -176,7 +177,9 @@ def test_a_cut_holds_data_and_closes_without_a_reset(world: World) -> None:
 def test_a_dial_during_a_cut_arrives_after_healing_unless_it_was_abandoned(world: World) -> None:
     world.proxy.set_rule(world.b, world.a, Rule(cut=True))  # the answer to a dial would be lost
     given_up = world.dial(world.a, world.b)
-    given_up.close()
+    given_up.shutdown(socket.SHUT_WR)
+    with contextlib.suppress(ConnectionResetError):
+        assert given_up.recv(1) == b""  # the proxy has noticed, before the cut is healed
     patient = world.dial(world.a, world.b)
     patient.sendall(b"more")
     with pytest.raises(queue.Empty):

@@ -14,9 +14,8 @@ from typing import Any
 
 import psycopg
 
-from quorate import Client
 from quorate.outbox import Outbox
-from tests.integration.outbox.store import Store
+from tests.integration.outbox.store import PatientClient, Store
 
 STEPS = {"UPDATE quorate_outbox SET task_key": "key", "DELETE": "delete"}
 
@@ -87,5 +86,5 @@ def relay(store: Store, outbox: Outbox) -> None:
 
 if __name__ == "__main__":
     role, url, api, *rest = sys.argv[1:]
-    with Client(api) as client:
+    with PatientClient(api) as client:
         {"order": order, "relay": relay}[role](Store(url), Outbox(client), *rest)

@@ -12,7 +12,7 @@ from quorate import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
-from tests.integration.outbox.store import Store
+from tests.integration.outbox.store import PatientClient, Store
 
 HANDLERS = ("tests.integration.outbox.outbox_handlers",)
 
@@ -30,7 +30,7 @@ def api(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[str]:
 
 @pytest.fixture(scope="package")
 def client(api: str) -> Iterator[Client]:
-    with Client(api) as made:
+    with PatientClient(api) as made:
         yield made
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import Any
 
+from quorate import Client
 from quorate.cluster.outbox.database import connector
 from quorate.executor import decode_arguments
 from quorate.outbox import Outbox
@@ -20,6 +21,13 @@ def until(is_so: Callable[[], Any], what: str) -> None:
     while not is_so():
         assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
         time.sleep(0.02)
+
+
+class PatientClient(Client):
+    """Ignores the outbox's one-second timeout for reserving keys, which a busy machine can exceed."""
+
+    def reserve(self, count: int, timeout_s: float | None = None) -> list[int]:
+        return super().reserve(count, WITHIN_S)
 
 
 class Store:

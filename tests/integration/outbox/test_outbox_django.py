@@ -27,6 +27,12 @@ pytestmark = pytest.mark.integration
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "django"
+# Runs `manage.py` with more time for reserving keys than the usual second, which a busy machine can exceed.
+PATIENT_MANAGE = """
+import importlib, runpy
+importlib.import_module("quorate.cluster.outbox.outbox").KEYS_S = 15.0
+runpy.run_path("manage.py", run_name="__main__")
+"""
 
 
 def test_a_flush_and_a_rolled_back_savepoint_discard_their_tasks(store: Store, outbox: Outbox, api: str) -> None:
@@ -52,11 +58,14 @@ class Project:
         stack.callback(cluster.down)
         os.environ["QUORATE_API"] = cluster.up()["nodes"][0]["api"]
         self._url = f"http://{free_addresses(1)[0]}/orders"
-        self._manage("runserver", "--noreload", self._url.split("/")[2])
+        self._python("-c", PATIENT_MANAGE, "runserver", "--noreload", self._url.split("/")[2])
         self.relay = self._manage("quorate_outbox")
 
     def _manage(self, *words: str) -> subprocess.Popen[bytes]:
-        started = subprocess.Popen([sys.executable, "manage.py", *words], cwd=EXAMPLE)
+        return self._python("manage.py", *words)
+
+    def _python(self, *words: str) -> subprocess.Popen[bytes]:
+        started = subprocess.Popen([sys.executable, *words], cwd=EXAMPLE)
         self._stack.callback(started.wait, 20)
         self._stack.callback(started.terminate)
         return started

@@ -6,6 +6,7 @@ import asyncio
 import importlib
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -47,11 +48,17 @@ def test_the_fastapi_example_runs_on_the_in_memory_cluster(quorate_async_client:
     asyncio.run(test())
 
 
+def is_listening(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
+
+
 @contextmanager
 def gunicorn(folder: Path, api: str) -> Iterator[httpx.Client]:
     """Serve the Flask example on a Unix socket in `folder`, logging the process ID of each request."""
-    socket, log = folder / "web", folder / "log"
-    words = ["--preload", "--workers=4", f"--bind=unix:{socket}", f"--access-logfile={log}", "--access-logformat=%(p)s"]
+    path, log = folder / "web", folder / "log"
+    words = ["--preload", "--workers=4", f"--bind=unix:{path}", f"--access-logfile={log}", "--access-logformat=%(p)s"]
+    words.append("--max-requests=30")  # otherwise the first worker may serve all requests before the others start
     service = subprocess.Popen(
         [sys.executable, "-m", "gunicorn", *words, "examples.web.flask_orders:app"],
         cwd=ROOT,
@@ -59,11 +66,11 @@ def gunicorn(folder: Path, api: str) -> Iterator[httpx.Client]:
     )
     try:
         deadline = time.monotonic() + WITHIN_S
-        while not socket.exists():
+        while not is_listening(path):
             assert service.poll() is None, "gunicorn has ended"
             assert time.monotonic() < deadline
             time.sleep(0.01)
-        with httpx.Client(transport=httpx.HTTPTransport(uds=str(socket)), timeout=WITHIN_S) as web:
+        with httpx.Client(transport=httpx.HTTPTransport(uds=str(path)), timeout=WITHIN_S) as web:
             yield web
     finally:
         service.terminate()
@@ -90,7 +97,7 @@ def test_worker_processes_of_a_service_agree_on_locks_and_outlive_one_of_them(tm
     )
     try:
         first = locked(address)
-        with httpx.Client(base_url=f"http://{address}") as web:
+        with httpx.Client(base_url=f"http://{address}", timeout=WITHIN_S) as web:
             assert {web.post("/locks/till").status_code for _ in range(10)} == {409}
             # When
             os.kill(first["worker"], signal.SIGKILL)

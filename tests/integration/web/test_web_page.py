@@ -151,7 +151,7 @@ def test_delayed_tasks_are_seen_and_cancelled(page: Page, shop: Shop) -> None:
     page.get_by_role("button", name="Cancel selected").click()
     confirm(page, "Cancel tasks")
     expect(page.get_by_label(f"Select {later[0].key}", exact=True)).to_have_count(0)
-    assert later[0].status().state is TaskState.CANCELLED
+    until(lambda: later[0].status().state is TaskState.CANCELLED, "the selected task is cancelled")
     page.get_by_label("Handler").fill("fetch")
     page.get_by_role("button", name="Search").click()
     page.get_by_role("button", name="Cancel all of fetch").click()

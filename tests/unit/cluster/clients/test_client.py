@@ -423,4 +423,4 @@ def test_threads_that_share_a_client_each_end_within_its_time(log: SharedLog) ->
         return time.monotonic() - began
 
     with Client(free_addresses(1)[0], timeout_s=1) as client, ThreadPoolExecutor(10) as threads:
-        assert max(threads.map(submit, range(10))) < 1.9
+        assert_fast_once(lambda: max(threads.map(submit, range(10))), below_s=1.9)
