@@ -24,7 +24,7 @@ from tests.chaos.linearizability.search import Status
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300)]
 
-BACK_WITHIN_S = 10.0  # after the last fault: ten election timeouts, plus a process start
+BACK_WITHIN_S = 20.0  # after the last fault: ten election timeouts (9 s), plus up to five process starts
 FAULTS_SHOWN = 3
 
 

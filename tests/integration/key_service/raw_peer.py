@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+import threading
 import time
 from collections.abc import Callable
 from typing import Any
@@ -23,6 +24,7 @@ from quorate.consensus.transport.links import LinkEvent, Received, SocketLinks
 
 WITHIN_S = 10.0
 CLUSTER = "test"
+CLOCK_STEP_MAX_S = 0.2  # longer than any wait inside `SocketLinks.receive`
 
 
 def ordered_addresses(count: int = 2) -> list[str]:
@@ -31,13 +33,18 @@ def ordered_addresses(count: int = 2) -> list[str]:
 
 
 class Clock:
-    """A monotonic clock that a test can advance."""
+    """A monotonic clock that a test can advance. It skips pauses of this process, so they cause no link timeouts."""
 
     def __init__(self) -> None:
         self.ahead_s = 0.0
+        self._now = self._read_at = time.monotonic()
+        self._lock = threading.Lock()  # the DNS thread also reads the clock
 
     def __call__(self) -> float:
-        return time.monotonic() + self.ahead_s
+        with self._lock:
+            previous, self._read_at = self._read_at, time.monotonic()
+            self._now += min(self._read_at - previous, CLOCK_STEP_MAX_S)
+            return self._now + self.ahead_s
 
 
 class Loop:

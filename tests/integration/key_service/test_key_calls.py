@@ -203,7 +203,7 @@ def test_share_and_unbind_wait_for_members_that_have_just_started(tmp_path: Path
         shared = members[0].share_future([ShareRow("crm", total=5, hold=2, wanted=2)], timeout_s=60)
         unbound = members[0].unbind_future("order:42", timeout_s=60)
         with pytest.raises(NoQuorum, match=f"{addresses[1]}.* not report"):
-            members[0].share([], timeout_s=0.05)
+            members[0].share_future([], timeout_s=0.05).result(60)
         for member in members[1:]:
             member.start()
         assert shared.result(60) == [2]
@@ -216,7 +216,7 @@ def test_a_call_that_waits_for_members_is_refused_when_the_service_stops(tmp_pat
     alone.start()
     shared = alone.share_future([], timeout_s=60)
     with pytest.raises(NoQuorum):
-        alone.barrier(timeout_s=0.05)
+        alone.barrier_future(timeout_s=0.05).result(60)
     alone.stop()
     with pytest.raises(Refused, match="has stopped"):
         shared.result(5)

@@ -234,10 +234,8 @@ def test_a_directory_in_use_is_refused(start: Callable[..., Worker]) -> None:
 
 
 def test_a_port_in_use_is_refused_and_the_directory_stays_usable(start: Callable[..., Worker]) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        listen = f"127.0.0.1:{taken.getsockname()[1]}"
+    [listen] = free_addresses(1)
+    with socket.create_server(("127.0.0.1", int(listen.rpartition(":")[2]))):
         name, text = start(listen).wait("error")
     assert name == "PortInUse"
     assert listen in text
@@ -249,10 +247,19 @@ def test_a_port_in_use_is_refused_and_the_directory_stays_usable(start: Callable
 
 def test_a_stalled_raft_thread_does_not_hold_its_callers(tmp_path: Path) -> None:
     [listen] = free_addresses(1)
-    go_on = threading.Event()
+    stalled, go_on = threading.Event(), threading.Event()
     with KeyService(listen, [], tmp_path / "data") as service:
-        service.barrier_future().add_done_callback(lambda _: go_on.wait(30))  # runs on the Raft thread
+        raft = service._started().replica.raft
+        before_wait = raft.before_wait
+
+        def stall(wait_s: float) -> float:
+            stalled.set()
+            go_on.wait(60)
+            return before_wait(wait_s)
+
+        raft.before_wait = stall  # the Raft thread calls it in every tick
         try:
+            assert stalled.wait(20)
             with pytest.raises(OutcomeUnknown, match="stalled"):
                 service.reserve(1, timeout_s=0.1)
             with pytest.raises(OutcomeUnknown, match="stalled"):

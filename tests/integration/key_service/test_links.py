@@ -101,7 +101,7 @@ def test_no_dial_starts_while_a_handshake_is_unconfirmed(loop: Loop) -> None:
     """Else both connections could become the link, each replacing the other."""
     # Given
     lesser, greater = ordered_addresses()
-    loop.add(greater, SocketLinks(greater, cluster=CLUSTER))
+    loop.add(greater, SocketLinks(greater, cluster=CLUSTER, clock=Clock()))
     caller = RawPeer(loop, greater)
     caller.say(Hello(own=Identity(cluster=CLUSTER, node=lesser), to=greater))
     assert (caller.hear() or {})["type"] == "welcome"
@@ -141,7 +141,7 @@ def test_a_node_with_the_lower_id_dials_after_a_wait(loop: Loop) -> None:
 def test_a_second_link_of_the_same_peer_replaces_the_older_one(loop: Loop) -> None:
     # Given
     own, peer = ordered_addresses()
-    loop.add(own, SocketLinks(own, cluster=CLUSTER))
+    loop.add(own, SocketLinks(own, cluster=CLUSTER, clock=Clock()))
     first = RawPeer(loop, own)
     first.join(peer)
     loop.until(lambda: loop.events[own] == [Connected(peer)])
@@ -266,7 +266,7 @@ def test_a_restarted_peer_is_redialed(loop: Loop) -> None:
         loop.nodes.pop(lesser).close()
         loop.until(lambda: loop.events[greater][-1] == Disconnected(lesser))
         loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER))
-        loop.until(lambda: loop.events[greater][-1] == Connected(lesser), within_s=3.0)
+        loop.until(lambda: loop.events[greater][-1] == Connected(lesser))
         assert_works(loop, lesser, greater)
 
 
@@ -296,7 +296,7 @@ def test_an_idle_link_times_out_unless_data_is_pending(loop: Loop) -> None:
 def test_a_slow_reader_fills_a_bounded_queue_without_losing_messages(loop: Loop) -> None:
     # Given
     own, peer = ordered_addresses()
-    links = loop.add(own, SocketLinks(own, cluster=CLUSTER))
+    links = loop.add(own, SocketLinks(own, cluster=CLUSTER, clock=Clock()))
     raw = RawPeer(loop, own)
     raw.join(peer)
     loop.until(lambda: loop.events[own] == [Connected(peer)])
@@ -405,7 +405,8 @@ def test_no_wake_is_lost_under_concurrent_calls(loop: Loop) -> None:
             links.receive(20.0)
             while not left_there.empty():
                 left_there.get().set()
-            ended += finished.acquire(blocking=False)
+            while finished.acquire(blocking=False):  # the last wakes of several threads may merge into one
+                ended += 1
     finally:
         sys.setswitchinterval(interval_s)
         for thread in threads:

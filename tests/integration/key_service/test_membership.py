@@ -135,20 +135,26 @@ def test_a_non_voting_node_replaces_a_lost_voter(group: Group) -> None:
     a, b, c, d = group.addresses
     group.start(d, joining=True, peers=[a, b, c]).wait_ready(WITHIN_S)
     leader = group.services[group.leader()]
-    lost = next(address for address in (a, b, c) if address != group.leader())
+    lost = next(address for address in (a, b, c) if group.services[address] is not leader)
     group.stop(lost)
-    keeper = VoteKeeper(leader, after_s=0.2)
+    keepers = [VoteKeeper(service, after_s=0.2) for service in group.services.values()]  # the leader may change
 
     def is_replaced() -> bool:
-        keeper.update()
+        for keeper in keepers:
+            keeper.update()
         return set(leader.members()) == {a, b, c, d} - {lost}
 
     eventually(is_replaced)
     leader.reserve(1, timeout_s=WITHIN_S)
 
 
-def test_a_removed_node_forces_no_election_and_does_not_count_toward_the_quorum(group: Group) -> None:
+def test_a_removed_node_forces_no_election_and_does_not_count_toward_the_quorum(
+    group: Group, monkeypatch: pytest.MonkeyPatch
+) -> None:
     a, b, c, _ = group.addresses
+    for service in group.services.values():  # otherwise a leader steps down if its only follower is briefly slow
+        settings = service._started().replica.raft.library.node._SyncObj__conf
+        monkeypatch.setattr(settings, "leaderFallbackTimeout", WITHIN_S)
     leader = group.leader()
     leaving = next(address for address in (a, b, c) if address != leader)
     staying = group.services[leader]
@@ -164,6 +170,7 @@ def test_a_removed_node_forces_no_election_and_does_not_count_toward_the_quorum(
         staying.barrier(timeout_s=WITHIN_S)
     assert staying.statistics().term == term, "the removed node forced an election"
     assert not again.statistics().is_leader
+    monkeypatch.undo()
 
     survivor = next(address for address in (a, b, c) if address not in (leader, leaving))
     group.stop(survivor)
@@ -192,9 +199,9 @@ def test_an_unreachable_node_is_not_added(group: Group) -> None:
 
 
 def test_a_leader_that_is_stopped_hands_over_without_an_election_timeout(group: Group) -> None:
+    eventually(group.agree)
     leader = group.leader()
     term = group.services[leader].statistics().term
-    eventually(group.agree)
     group.stop(leader)
     assert group.services[group.leader()].statistics().term == term + 1
     group.services[group.leader()].reserve(1, timeout_s=WITHIN_S)

@@ -76,10 +76,11 @@ def test_a_live_ledger_can_be_backed_up_and_a_damaged_backup_is_detected(group: 
     for _ in range(20):
         keys = group.members[node].reserve(50)
         group.members[node].execute(keys)
+        applied = group.members[node].statistics().last_applied  # before the copy, since lease renewals advance it
         StoredLedger(group.directory(node)).save(file)
         saved = StoredLedger(file)
         assert all(map(saved.is_executed, keys))
-        assert saved.index >= group.members[node].statistics().last_applied - 5
+        assert saved.index >= applied
     assert [path.name for path in tmp_path.iterdir() if path.is_file()] == ["copy"]
     data = bytearray(file.read_bytes())
     data[len(data) // 2] ^= 1
