@@ -26,7 +26,7 @@ from bench.harness.open_loop import LoadResult, open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
 from bench.latency import THREADS, first_starts, load
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
 
 NODES, VOTERS = 4, 3
 RATE = 200
@@ -51,10 +51,10 @@ def measure(running: RunningCluster, directory: Path, plan: Plan, values: Mappin
         load(client, directory / "warm", RATE, WARM_S)  # warm up
         file, seconds = directory / "moments", 3 * plan.watched_s
         sent: list[LoadResult] = []  # receives the one result of the submitting thread
-        # A task's key (its integer ID) selects its partition, and `TASKS_TOGETHER` consecutive keys share one. With
+        # A task's key (its integer ID) selects its partition; `TASK_KEY_GROUP_SIZE` consecutive keys share one. With
         # consecutive keys, all tasks would go to one partition for over a second, perhaps not one that is being handed
         # over. Keys are therefore taken from many such blocks in turn.
-        blocks = [client.reserve(TASKS_TOGETHER) for _ in range(round(RATE * seconds) // TASKS_TOGETHER + 1)]
+        blocks = [client.reserve(TASK_KEY_GROUP_SIZE) for _ in range(round(RATE * seconds) // TASK_KEY_GROUP_SIZE + 1)]
         keys = deque(key for row in zip(*blocks, strict=True) for key in row)
 
         def submit_all() -> None:

@@ -20,7 +20,7 @@ from confluent_kafka import Producer
 
 from bench.harness.node_group import disk_directory
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
@@ -111,8 +111,8 @@ def fill(kafka: str, prefix: str, keys: Sequence[int], record: bytes, *, is_atom
     for start in range(0, len(keys), FILL_RECORDS):
         by_partition: defaultdict[int, list[dict[str, Any]]] = defaultdict(list)
         for key in map(encode_key, keys[start : start + FILL_RECORDS]):
-            # Groups of `TASKS_TOGETHER` consecutive keys share a partition.
-            by_partition[partition_of(key, TASKS_TOGETHER, partitions)].append({"key": key, "value": record})
+            # Groups of `TASK_KEY_GROUP_SIZE` consecutive keys share a partition.
+            by_partition[partition_of(key, TASK_KEY_GROUP_SIZE, partitions)].append({"key": key, "value": record})
         for partition, records in by_partition.items():
             queued += producer.produce_batch(topic, records, partition=partition)
         producer.poll(0)

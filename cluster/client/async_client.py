@@ -166,10 +166,10 @@ class AsyncClient:
         return AsyncTaskHandle(self, answer.key, is_new=not answer.was_bound)
 
     async def _send_batch(
-        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys_assigned: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
-        """Send the concurrent single submits that the transport has batched. `on_keys` receives their keys first."""
-        return await self._run(self._conversation.submit(tasks, timeout_s, on_keys))
+        """Send the concurrent single submits that the transport has batched."""
+        return await self._run(self._conversation.submit(tasks, timeout_s, on_keys_assigned))
 
     async def submit_many(
         self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]

@@ -34,7 +34,7 @@ from quorate.cluster.values.errors import (
     WaitTimeout,
     WasCancelled,
 )
-from quorate.cluster.values.refusals import behind_failure
+from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
 from quorate.executor.encoding.payload import lost_value
 from quorate.executor.errors import ValueLost
@@ -90,25 +90,28 @@ class Conversation:
         self.clock = clock
 
     def submit(
-        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None] | None = None
+        self,
+        tasks: Sequence[NewTask],
+        timeout_s: float,
+        on_keys_assigned: Callable[[Sequence[int]], None] | None = None,
     ) -> Steps[list[Submitted]]:
         """Submit tasks and return their answers in order. Raises `Unavailable` or `Refused`.
 
         Tasks without a key get one first. A task that is answered with "unavailable" is retried until the deadline, and
         then returned with that code. A task that is answered with "resource-exhausted" is not retried.
 
-        Without `on_keys`, the tasks are one caller's sequence. When one is refused, the later tasks with its order key
-        fail too, unless they have already been answered.
+        Without `on_keys_assigned`, the tasks are one caller's sequence. When one is refused, the later tasks with its
+        order key fail too, unless they have already been answered.
 
-        With `on_keys`, the tasks are concurrent submits of separate callers that were batched together, so a refusal
-        affects no other task. `on_keys` is called with the keys of all tasks before any is sent.
+        With `on_keys_assigned`, the tasks are concurrent submits of separate callers that were batched together, so
+        a refusal affects no other task. The callback is called with the keys of all tasks before any is sent.
         """
         deadline = self.clock() + timeout_s
         keyless_count = sum(not task.key for task in tasks)
         new_keys = iter((yield from self._draw(keyless_count, deadline)))
         keys = [task.key or next(new_keys) for task in tasks]
-        if on_keys is not None:
-            on_keys(keys)
+        if on_keys_assigned is not None:
+            on_keys_assigned(keys)
         answers: list[Submitted | None] = [None] * len(tasks)
         pause_s = PAUSE_FIRST_S
         pending = list(range(len(tasks)))  # the indexes of the tasks without a final answer
@@ -116,7 +119,7 @@ class Conversation:
         def still_pending(done: set[int]) -> list[int]:
             """Return the indexes that remain to be sent, now that those in `done` have their final answers."""
             remaining = [index for index in pending if index not in done]
-            if on_keys:  # separate callers, whose tasks do not depend on each other
+            if on_keys_assigned:  # separate callers, whose tasks do not depend on each other
                 return remaining
             return _fail_successors(tasks, keys, answers, done, remaining)
 
@@ -357,7 +360,7 @@ def _fail_successors(
     for index in indexes:
         first, refusal = refused.get(tasks[index].order_key, (index, None))
         if refusal is not None and first < index:
-            answers[index] = behind_failure(keys[index], refusal.code, refusal.retry_after_s)
+            answers[index] = predecessor_refusal(keys[index], refusal.code, refusal.retry_after_s)
         else:
             remaining.append(index)
     return remaining

@@ -14,8 +14,8 @@ from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
-from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, meant_option
-from quorate.cluster.values.task import UNIQUE_FOR_S, UNIQUE_LEAST_S, NewTask
+from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
+from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError, encode_arguments
 from quorate.executor.handlers.declared_functions import DeclaredFunction, declared_function
@@ -113,8 +113,8 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
     handler = keywords.pop("handler", "") if handler is None else handler
     if isinstance(handler, str):
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
-        # `meant_option` recognizes a keyword that resembles an option, such as Celery's `countdown`.
-        unsure = tuple(name for name in keywords if meant_option(name))
+        # `option_hint` recognizes a keyword that resembles an option, such as Celery's `countdown`.
+        unsure = tuple(name for name in keywords if option_hint(name))
         return call_task(handler, args, keywords, unsure=unsure, **options)
     _, name, parameters, _ = _declared(handler)
     # Refuse a keyword that the function does not take and that was evidently meant as a task option. The options
@@ -153,7 +153,7 @@ def call_task(
         if not isinstance(value, (int, float) if is_duration else str):
             raise Refused(f"{name}={value!r}: expected {'seconds as a number' if is_duration else 'text'}")
     if fields.get("unique_for_s") == 0:
-        fields["unique_for_s"] = UNIQUE_LEAST_S  # on the wire, 0 would mean the default window
+        fields["unique_for_s"] = UNIQUE_FOR_MIN_S  # on the wire, 0 would mean the default window
     if type(key) is not int or not 0 <= key < 1 << 63:
         raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
     try:
@@ -169,7 +169,7 @@ def call_task(
 
 def _unknown_option_message(name: str) -> str:
     suggestions = [f"did you mean {one!r}?" for one in get_close_matches(name, OPTIONS, 1)]
-    hint = meant_option(name) or "".join(suggestions) or f"the options are {', '.join(sorted(OPTIONS))}"
+    hint = option_hint(name) or "".join(suggestions) or f"the options are {', '.join(sorted(OPTIONS))}"
     return f"{name!r} is not a task option: {hint}"
 
 

@@ -21,7 +21,7 @@ from quorate.cluster.values.views import ScheduleView
 from quorate.executor import PayloadError, encode_arguments
 
 Handle = TypeVar("Handle")
-COMING = 5  # upcoming fire times listed per schedule
+FIRE_TIMES_SHOWN = 5  # per schedule
 
 
 class ScheduleOptions(TypedDict, total=False):
@@ -170,7 +170,7 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
         added: bool = self._add(schedule, replace, who)
         return added
 
-    def list(self, *names: str, coming: int = COMING) -> list[ScheduleView]:
+    def list(self, *names: str, coming: int = FIRE_TIMES_SHOWN) -> list[ScheduleView]:
         """Return schedules with their state and next fire times.
 
         Args:
@@ -258,7 +258,7 @@ class AsyncScheduleCalls(_ScheduleCallsBase[Handle]):
         added: Awaitable[bool] = self._add(schedule, replace, who)
         return await added
 
-    async def list(self, *names: str, coming: int = COMING) -> list[ScheduleView]:
+    async def list(self, *names: str, coming: int = FIRE_TIMES_SHOWN) -> list[ScheduleView]:
         """Return schedules with their state and next fire times. See `ScheduleCalls.list`."""
         views: Awaitable[list[ScheduleView]] = self._list(names, coming)
         return await views

@@ -27,10 +27,10 @@ SENDER_GRACE_S = 0.1  # extra wait, because the sender's answer is more informat
 
 
 class SendBatch(Protocol):
-    """Sends tasks and returns one answer per task. `on_keys` is called with their keys before they are sent."""
+    """Sends tasks and returns one answer per task. `on_keys_assigned` receives their keys before they are sent."""
 
     def __call__(
-        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys_assigned: Callable[[Sequence[int]], None]
     ) -> list[Submitted]: ...
 
 
@@ -38,7 +38,7 @@ class AsyncSendBatch(Protocol):
     """The asyncio version of `SendBatch`."""
 
     async def __call__(
-        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys_assigned: Callable[[Sequence[int]], None]
     ) -> list[Submitted]: ...
 
 
@@ -176,8 +176,8 @@ class AsyncSubmitBatcher:
                 batch, self._waiting = (self._waiting[:BATCH_TASKS_MAX], self._waiting[BATCH_TASKS_MAX:])
                 try:
                     tasks = [one.task for one in batch]
-                    on_keys = partial(_record_keys, batch)
-                    answers: Sequence[Submitted] = await self._send(tasks, self._timeout_s, on_keys)
+                    on_keys_assigned = partial(_record_keys, batch)
+                    answers: Sequence[Submitted] = await self._send(tasks, self._timeout_s, on_keys_assigned)
                 except Exception as error:
                     answers = [answer_of_error(error)] * len(batch)
                 for one, answer in zip(batch, answers, strict=True):

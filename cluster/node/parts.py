@@ -131,7 +131,7 @@ class Parts:
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
         # all replicas must acknowledge.
         prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
-        bulk = TaskProducer(kafka, acks=settings.acks, name="tasks", counts_from=prompt)
+        bulk = TaskProducer(kafka, acks=settings.acks, name="tasks", partition_counts_from=prompt)
         durable = TaskProducer(kafka, acks="all", name="results")
         self._producers = (bulk, prompt, durable)
 

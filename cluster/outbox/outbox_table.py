@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.refusals import BEHIND_FAILURE, why_not_ordered
+from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_not_ordered
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 
@@ -212,8 +212,8 @@ def update_after_submit(answer: Submitted, refusals: int, now_ms: float) -> RowU
     """Return the row's new values after a failed submit, or None if the task is stored and the row can be deleted."""
     if answer.error is None:
         return None
-    # `BEHIND_FAILURE` means that an earlier task with the same order key failed. That is no refusal of this task.
-    code = "unavailable" if answer.error == BEHIND_FAILURE else answer.code
+    # `PREDECESSOR_FAILED` means that an earlier task with the same order key failed. That is no refusal of this task.
+    code = "unavailable" if answer.error == PREDECESSOR_FAILED else answer.code
     match code:
         case "unavailable":
             return RowUpdate(int(now_ms) + RETRY_MS, refusals, answer.error)

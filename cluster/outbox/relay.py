@@ -38,7 +38,7 @@ from quorate.cluster.outbox.outbox_table import (
 )
 from quorate.cluster.outbox.row_order import OrderedRow, postponed
 from quorate.cluster.values.errors import QuorateError, Refused
-from quorate.cluster.values.refusals import behind_failure
+from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.watched_thread import WatchedThread
 
@@ -218,7 +218,7 @@ class Relay:
         failed: dict[str, str] = {}  # the error code by order key
         for task in tasks:
             if task.order_key in failed:
-                yield behind_failure(task.key, failed[task.order_key])
+                yield predecessor_refusal(task.key, failed[task.order_key])
                 continue
             [answer] = self._submit_tasks([task], deadline)
             if task.order_key and answer.error is not None:

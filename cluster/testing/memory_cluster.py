@@ -24,7 +24,7 @@ from quorate.cluster.testing.memory_tasks import NODE, MemoryTasks
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.formats.history_block import encode_block
 from quorate.cluster.values.log.records import StoredRecord
-from quorate.cluster.values.refusals import behind_failure
+from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import (
     TASK_OPTIONS,
@@ -113,7 +113,7 @@ class MemoryCluster(MemoryQueues):
         """Submit the tasks in order. After a failure, later tasks with the same order key are not submitted."""
         answers, failed_orders = [], set[str]()
         for task in tasks:
-            answers.append(behind_failure(task.key) if task.order_key in failed_orders else self._submit(task))
+            answers.append(predecessor_refusal(task.key) if task.order_key in failed_orders else self._submit(task))
             if task.order_key and answers[-1].error is not None:
                 failed_orders.add(task.order_key)
         return answers

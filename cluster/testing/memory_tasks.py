@@ -30,7 +30,7 @@ from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, descri
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResults, StoreRetry
 from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import RetryPlanner, answered_of, last_error, last_traceback
+from quorate.cluster.engine.life.retry_record import RetryPlanner, last_error, last_traceback, ordinary_failures_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import refuse_call
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
@@ -48,7 +48,7 @@ from quorate.cluster.values.refusals import (
     refuse_key,
     refuse_names,
     refuse_options,
-    still_unique,
+    unique_in_use_message,
     unique_until_ms,
 )
 from quorate.cluster.values.task import Cancellation, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
@@ -170,7 +170,7 @@ class MemoryTasks:
         """Free an idempotency key and return its task's key. Raises `Refused` if that task has not ended."""
         key, is_free = self._ledger.unbind(value, now_ms=self._now_ms())
         if not is_free:
-            raise Refused(still_unique(value, key))
+            raise Refused(unique_in_use_message(value, key))
         return key
 
     def store(self, key: int, value: bytes, priority: str, when_due: str = "", due_ms: int | None = None) -> None:
@@ -246,7 +246,7 @@ class MemoryTasks:
             # An attempt is *lost* if it may have killed its process or failed a whole batch. After such attempts, the
             # task runs in smaller batches.
             earlier_attempts = envelope.after
-            ordinary_failures = answered_of(envelope.options)
+            ordinary_failures = ordinary_failures_of(envelope.options)
             lost_attempts = earlier_attempts - ordinary_failures
             return envelope.handler, envelope.kind, size_after(batch, lost_attempts)
 

@@ -32,7 +32,7 @@ SIMILARITY_MIN = 0.85
 
 
 @lru_cache(maxsize=1024)
-def meant_option(name: str) -> str:
+def option_hint(name: str) -> str:
     """Return a hint for an argument with this name, or "" if it does not look like an option."""
     if name in HINTS:
         return HINTS[name]

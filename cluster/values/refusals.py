@@ -32,13 +32,13 @@ from quorate.cluster.values.formats.envelope import (
     valid_trace,
 )
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.task import UNIQUE_LEAST_S, NewTask, Submitted
+from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 
 UNIQUE_CHARACTERS_MAX = 1000  # the value is stored with a prefix, and the two together may have 1024 characters
 ORDER_KEY_CHARACTERS_MAX = 1000
-BEHIND_FAILURE = "the task was not submitted, because an earlier task with its order key failed"
+PREDECESSOR_FAILED = "the task was not submitted, because an earlier task with its order key failed"
 TENANT_DIGEST_BYTES = 8  # among a million tenants, the chance that any two share a queue is about 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
 SIMILARITY_MIN = 0.7  # for suggesting a handler name; 1.0 means identical
@@ -69,7 +69,7 @@ def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
-    if task.unique and not UNIQUE_LEAST_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
+    if task.unique and not UNIQUE_FOR_MIN_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
         error = f"unique_for_s is {task.unique_for_s:g}: use 0.001 to {UNIQUE_FOR_MAX_S:g} seconds"
         return Submitted(key=task.key, error=error, code="invalid")
     if reason := why_not_ordered(task):
@@ -103,22 +103,22 @@ def order_digest(order_key: str) -> int:
     return int.from_bytes(blake2b(order_key.encode(), digest_size=8).digest(), "big") % KEY_MAX + 1
 
 
-def behind_failure(key: int, code: str = "unavailable", retry_after_s: float = 0.0) -> Submitted:
+def predecessor_refusal(key: int, code: str = "unavailable", retry_after_s: float = 0.0) -> Submitted:
     """Return the refusal for a task that follows a failed submit with the same order key.
 
     Storing the task would let it run before the earlier one, which has yet to be submitted again.
     """
-    return Submitted(key=key, error=BEHIND_FAILURE, code=code, retry_after_s=retry_after_s)
+    return Submitted(key=key, error=PREDECESSOR_FAILED, code=code, retry_after_s=retry_after_s)
 
 
 def unique_until_ms(task: NewTask, due_ms: int) -> int:
     """Return the time until which the unique value stays reserved after the task ends, or 0 to free it at the end."""
-    if task.unique_for_s <= UNIQUE_LEAST_S:  # this minimum represents `unique_for_s=0`
+    if task.unique_for_s <= UNIQUE_FOR_MIN_S:  # this minimum represents `unique_for_s=0`
         return 0  # not `due_ms`, because a cancelled task can end long before it is due
     return due_ms + int(task.unique_for_s * 1000)
 
 
-def still_unique(value: str, key: int) -> str:
+def unique_in_use_message(value: str, key: int) -> str:
     """Return the error message for an attempt to free a unique value whose task has not ended."""
     return (
         f"{value!r} belongs to task {key}, which has not ended: wait for it (`quorate wait {key}`) or cancel it (`quorate cancel {key}`), "

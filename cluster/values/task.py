@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, fields
 from quorate.cluster.values.definition import about
 
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
-UNIQUE_LEAST_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
+UNIQUE_FOR_MIN_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
 
 
 class TaskState(enum.Enum):

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.life.retry_record import to_be_claimed
+from quorate.cluster.engine.life.retry_record import with_claim_required
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Pointer, encode_checkpoint, find_checkpoint
 from quorate.cluster.values.formats.delayed_record import decode_delayed
@@ -150,7 +150,7 @@ class Delayer:
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int], was_dispatched: bool) -> None:
         for key, queue, value in map(self._kafka.tier.__getitem__, offsets):
-            self._kafka.store(TOPIC, key, header_of(queue) + (to_be_claimed(value) if was_dispatched else value))
+            self._kafka.store(TOPIC, key, header_of(queue) + (with_claim_required(value) if was_dispatched else value))
         self.complete(origin, offsets)
 
 

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import NewTask, TaskState
 from quorate.executor import Guarantee, encode_arguments
@@ -140,7 +140,7 @@ class CellRunner:
     def _submit(self, cell: Cell, client: Client) -> _Submit:
         cluster, point = self._cluster, cell.point
         # Skipping a whole group of keys puts each task in another partition than the last.
-        key = ANY_KEY if point.name == "reserved" else client.reserve(TASKS_TOGETHER)[0]
+        key = ANY_KEY if point.name == "reserved" else client.reserve(TASK_KEY_GROUP_SIZE)[0]
         submit = _Submit(client=client, task=self._task(cell, key), key=key)
         if point.course in (Course.RECOVERY, Course.DOUBT):
             cluster.stop_at(FIRST_STOP, key, NAMES)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import encode_key
-from quorate.cluster.values.log.delay_tiers import EARLY_MAX_S, NEAR_S, TIERS_S, due_ms, leaves_ms, tier_s
+from quorate.cluster.values.log.delay_tiers import EARLY_MAX_S, NEAR_S, TIERS_S, due_ms, tier_exit_ms, tier_s
 from tests.delay.world import NEAR, Node, World, run_until_all_have_come, tier_topic
 
 pytestmark = pytest.mark.unit
@@ -33,7 +33,7 @@ def test_a_record_waits_on_no_rung_longer_than_it_may(rest_ms: int) -> None:
 
 @given(st.sampled_from(TIERS_S), st.integers(0, 2**42))
 def test_it_leaves_a_little_before_its_wait_is_over(wait_s: int, placed_ms: int) -> None:
-    early_ms = placed_ms + wait_s * 1000 - leaves_ms(wait_s, placed_ms)
+    early_ms = placed_ms + wait_s * 1000 - tier_exit_ms(wait_s, placed_ms)
     assert 900 <= early_ms <= EARLY_MAX_S * 1000
     assert early_ms <= wait_s * 1000 / 16
 

@@ -29,7 +29,7 @@ from quorate.cluster.cli.monitoring.doctor import print_findings
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.engine.members.diagnosis import Finding, diagnose
-from quorate.cluster.values.configuration.environment import without_effect
+from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
 from quorate.cluster.values.configuration.own_node import OwnNode
 from quorate.cluster.values.errors import QuorateError, SettingsError
@@ -162,7 +162,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
     add_cwd_to_path()
     log_to_stderr(LogForm(settings.log))
     try:
-        for warning in without_effect(os.environ):  # probably misspelled QUORATE_* variables
+        for warning in misspelling_warnings(os.environ):
             logging.getLogger(__name__).warning("%s", warning)
         running = Node(settings)
     except ConsensusError as error:

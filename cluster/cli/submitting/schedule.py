@@ -19,7 +19,7 @@ from quorate.cluster.cli.outcome import JsonOption, WhoOption, duration_option, 
 from quorate.cluster.cli.submitting.json_input import parse_arguments
 from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.schedule_calls import COMING
+from quorate.cluster.client.schedule_calls import FIRE_TIMES_SHOWN
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Misfire, Overlap, cron_warnings
 from quorate.cluster.values.timing import read_moment
@@ -153,7 +153,7 @@ def list_schedules(client: Client, json_output: JsonOption = False) -> None:
 @with_client
 def show(client: Client, name: NameArgument, json_output: JsonOption = False) -> None:
     """Show a schedule's settings, last firing and next fire times."""
-    view = _find_schedule(client, name, COMING)
+    view = _find_schedule(client, name, FIRE_TIMES_SHOWN)
     if json_output:
         print_json(_as_json(view))
         return

@@ -31,7 +31,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.json_tasks import task_from_json
 from quorate.cluster.client.submit_errors import error_of
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.cluster.values.refusals import behind_failure
+from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor.text.text_files import UnreadableFile, decode_text, read_file
 
@@ -143,10 +143,10 @@ class TaskFile:
                 keys = client.reserve(len(batch))
                 self._write({"drawn": start, "keys": keys})
             tasks = [replace(task, key=key) for (_, task), key in zip(batch, keys, strict=True)]
-            # Tasks with a failed order key are not sent, and `behind_failure` builds their refusals.
+            # Tasks with a failed order key are refused without being sent.
             replies = iter(client.submit_tasks([task for task in tasks if task.order_key not in failed_order_keys]))
             answers = [
-                behind_failure(task.key, "invalid") if task.order_key in failed_order_keys else next(replies)
+                predecessor_refusal(task.key, "invalid") if task.order_key in failed_order_keys else next(replies)
                 for task in tasks
             ]
             failed_order_keys |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}

@@ -49,7 +49,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
 from quorate.cluster.values.formats.envelope import decode_key
 from quorate.cluster.values.formats.log_record import header_of
-from quorate.cluster.values.log.delay_tiers import NEAR_S, leaves_ms, tier_s
+from quorate.cluster.values.log.delay_tiers import NEAR_S, tier_exit_ms, tier_s
 from quorate.cluster.values.log.queues import QueueId
 
 MOVE_EARLY_MS = 250  # a record this close to the end of its wait moves now, because pausing discards the read-ahead
@@ -349,7 +349,7 @@ class DelayFlow:
         ahead, so the pause never lasts beyond the task's due time.
         """
         if partition.wait_s is not None and not isinstance(delayed, RecordError):
-            wait_ends_ms = min(leaves_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)
+            wait_ends_ms = min(tier_exit_ms(partition.wait_s, raw.placed_ms), delayed.due_ms)
             if wait_ends_ms > now_ms + MOVE_EARLY_MS:
                 return wait_ends_ms
         return None if self._has_capacity(partition, pending_moves) else now_ms + CAPACITY_POLL_MS

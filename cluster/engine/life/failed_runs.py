@@ -13,7 +13,7 @@ from dataclasses import replace
 from quorate.cluster.engine.life.claimed_task import Record, RunEnd
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import StoreDead, StoreRetry
-from quorate.cluster.engine.life.retry_record import PROMISED, NextAttempt, RetryPlanner, with_tenant
+from quorate.cluster.engine.life.retry_record import PRIOR_GUARANTEE, NextAttempt, RetryPlanner, with_tenant
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.legacy_topics import lane_topic
@@ -56,9 +56,8 @@ def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner,
     """Return the record of the next attempt, and the delay topic for it."""
     envelope = decode_envelope(with_tenant(record.value, record.origin.queue.tenant))
     return planner.retry(
-        # The option `PROMISED` records the guarantee (such as exactly-once) under which this attempt ran. It must still
-        # hold if the task is later redirected to a renamed handler.
-        replace(envelope, options={**envelope.options, PROMISED: record.terms.guarantee.value}),
+        # This attempt's delivery guarantee must still hold if the task is later redirected to a renamed handler.
+        replace(envelope, options={**envelope.options, PRIOR_GUARANTEE: record.terms.guarantee.value}),
         record.origin.queue.priority,
         attempt=instruction.attempt,
         after_s=instruction.after_s,

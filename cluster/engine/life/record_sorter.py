@@ -38,7 +38,7 @@ from quorate.cluster.engine.life.fast_path_events import (
     Event,
     Undecodable,
 )
-from quorate.cluster.engine.life.retry_record import answered_of, deaths_of
+from quorate.cluster.engine.life.retry_record import deaths_of, ordinary_failures_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.values.errors import RecordError
@@ -200,7 +200,7 @@ def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) 
     """Return the `Task` that the executor runs for this record. Its attempt number and lease are still 0."""
     options = envelope.options
     # The number of failed attempts that certainly did not kill their process or fail a whole batch.
-    answered = answered_of(options) if envelope.after else 0
+    answered = ordinary_failures_of(options) if envelope.after else 0
     call = envelope.handler, envelope.arguments, envelope.kind, LEVELS[priority]
     details = expiry_of(options), stored_s, answered, trace_of(options), metadata_of(options)
     return _new(Task, (key, key, 0, *call, 0, *details))  # seq, key, attempt, ..., lease, ...

@@ -40,24 +40,26 @@ HISTORY = "history"  # a list of [attempt, at_ms, node, error]
 TRACEBACK = "traceback"  # the traceback of the last failed attempt
 UNCOUNTED = "uncounted"  # the number of attempts that do not count against the retry limit
 NODE_DEATHS = "node_deaths"  # the number of node deaths that the task is suspected of having caused
-PROMISED = "promised"  # the delivery guarantee, such as exactly-once, under which the earlier attempts ran
+PRIOR_GUARANTEE = "promised"  # the delivery guarantee, such as exactly-once, under which the earlier attempts ran
 
 ATTEMPTS_KEPT_MAX = 20  # a longer history keeps its first entry and the most recent ones
 ERROR_BYTES_MAX = 500  # per history entry; the dead-letter queue gets the last error in full
 TRACEBACK_BYTES_MAX = 8000
 NODE_BYTES_MAX = 100
 REASON_BYTES_MAX = 40_000
-MORE_BYTES_MAX = 32_000  # a copy may exceed the size limit of a new task by this much, to make room for these options
+HEADROOM_BYTES = 32_000  # a copy may exceed the size limit of a new task by this much, to make room for these options
 DEFAULT_POLICY = Retry()
 
 
-def to_be_claimed(value: bytes) -> bytes:
+def with_claim_required(value: bytes) -> bytes:
     """Return the encoded envelope with the `CLAIMED` option set, for a task that may have started elsewhere.
 
     The option makes a node *claim* the task, that is, get the exclusive right to run it, before starting it.
     """
     envelope = decode_envelope(value)
-    return encode_envelope(replace(envelope, options={**envelope.options, CLAIMED: True}), more_bytes=MORE_BYTES_MAX)
+    return encode_envelope(
+        replace(envelope, options={**envelope.options, CLAIMED: True}), headroom_bytes=HEADROOM_BYTES
+    )
 
 
 def with_tenant(value: bytes, tenant: str) -> bytes:
@@ -68,7 +70,9 @@ def with_tenant(value: bytes, tenant: str) -> bytes:
     if not tenant:
         return value
     envelope = decode_envelope(value)
-    return encode_envelope(replace(envelope, options={**envelope.options, TENANT: tenant}), more_bytes=MORE_BYTES_MAX)
+    return encode_envelope(
+        replace(envelope, options={**envelope.options, TENANT: tenant}), headroom_bytes=HEADROOM_BYTES
+    )
 
 
 class NextAttempt(NamedTuple):
@@ -151,7 +155,7 @@ class RetryPlanner:
         arguments = envelope.arguments if next_arguments is None else next_arguments
         record = replace(envelope, arguments=arguments, after=attempt, options=options)
         retry_ms = due_ms(now_ms, after_s)
-        value = encode_delayed(Delayed(retry_ms, queue, encode_envelope(record, more_bytes=MORE_BYTES_MAX)))
+        value = encode_delayed(Delayed(retry_ms, queue, encode_envelope(record, headroom_bytes=HEADROOM_BYTES)))
         return NextAttempt(topic=delay_topic(self.prefix, tier_s(retry_ms - now_ms)), value=value)
 
 
@@ -179,8 +183,8 @@ def failures_of(envelope: Envelope) -> dict[str, int]:
     return {name: count for name, count in found.items() if isinstance(name, str) and type(count) is int}
 
 
-def answered_of(options: Mapping[str, Any]) -> int:
-    """Return the number of *answered* attempts: those that ended in an ordinary failure of this task alone.
+def ordinary_failures_of(options: Mapping[str, Any]) -> int:
+    """Return the number of attempts that ended in an ordinary failure of this task alone.
 
     This excludes attempts whose worker process died (`CRASH_RULES`) or whose whole batch failed (`SHARED`).
     """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from quorate.cluster.values.option_names import meant_option
+from quorate.cluster.values.option_names import option_hint
 from quorate.executor.encoding.payload import CallShape
 from quorate.executor.handlers.parameters import misfit, takes_by_name
 
@@ -32,7 +32,7 @@ def refuse_call(
         unknown = [name for name in unsure if not takes_by_name(parameters, name)]
         reason = misfit(parameters, *call)
         if unknown:
-            hint = meant_option(unknown[0])
+            hint = option_hint(unknown[0])
             reasons.append(
                 f"{declared} has no parameter {unknown[0]!r}: {hint} (to pass an argument with that name, use client.options().submit(...))"
                 if reason is None

@@ -21,9 +21,9 @@ from dataclasses import dataclass, field, replace
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import Attempt, DeadRecord, Settlement, decode_dead, read_attempts
 from quorate.cluster.values.formats.envelope import (
-    ASKED,
     EXPIRES,
     GUARANTEE,
+    ORIGINAL_GUARANTEE,
     RETRY_OF,
     Envelope,
     decode_envelope,
@@ -40,7 +40,8 @@ FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
 SETTLED_PLACEHOLDER = "settled"
 # The options that failed attempts have added to a task's envelope, the content of its Kafka record.
 ATTEMPT_OPTIONS = (HISTORY, "traceback", "failures", "uncounted", "node_deaths", "claimed", "promised", "due_ms")
-OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ASKED, EXPIRES, RETRY_OF)  # not copied from a dead task to its retry
+# These are not copied from a dead task to its retry.
+OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,10 +139,10 @@ def task_key_of(key: bytes, dead: DeadRecord) -> int:
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     """Return the envelope of a new task that retries the dead task `key`."""
     options = {name: value for name, value in envelope.options.items() if name not in OPTIONS_NOT_RETRIED}
-    # If renaming the handler has overwritten the delivery guarantee, restore the submit's own, which is in `ASKED`.
-    if ASKED in envelope.options:
+    # If renaming the handler has overwritten the delivery guarantee, restore the submit's own.
+    if ORIGINAL_GUARANTEE in envelope.options:
         options = {name: value for name, value in options.items() if name != GUARANTEE}
-        options |= {GUARANTEE: envelope.options[ASKED]} if envelope.options[ASKED] else {}
+        options |= {GUARANTEE: envelope.options[ORIGINAL_GUARANTEE]} if envelope.options[ORIGINAL_GUARANTEE] else {}
     return Envelope(
         handler=envelope.handler,
         kind=envelope.kind,

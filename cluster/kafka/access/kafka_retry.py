@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
-AGAIN_S = 0.1
+RETRY_DELAY_S = 0.1
 # The errors that are retriable because the client's or the broker's metadata is out of date.
 STALE_METADATA = frozenset(
     (
@@ -39,9 +39,9 @@ def retry_on_stale_metadata(ask: Callable[[float], Answer], timeout_s: float) ->
         try:
             return ask(max(0.0, deadline - time.monotonic()))
         except KafkaException as error:
-            if error.args[0].code() not in STALE_METADATA or time.monotonic() + AGAIN_S > deadline:
+            if error.args[0].code() not in STALE_METADATA or time.monotonic() + RETRY_DELAY_S > deadline:
                 raise
-            time.sleep(AGAIN_S)
+            time.sleep(RETRY_DELAY_S)
 
 
 def watermarks_of(consumer: Consumer, part: TopicPartition, timeout_s: float) -> tuple[int, int]:

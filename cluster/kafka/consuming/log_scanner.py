@@ -34,7 +34,7 @@ from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.consuming.opening import ASK_S, Opener
+from quorate.cluster.kafka.consuming.opening import REQUEST_TIMEOUT_S, Opener
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.rereading import RANGE_PROPERTIES, Rereader
@@ -194,7 +194,7 @@ class LogScanner:
         opener, last_busy_at = Opener(self._kafka, self._group, consumer), time.monotonic()
         while not self._keeper.stopping.is_set():
             self._wake.clear()
-            self._watch_topics(consumer, ASK_S)
+            self._watch_topics(consumer, REQUEST_TIMEOUT_S)
             is_opening = self._open_partitions(opener)
             is_saving = self._save(consumer)
             self._delete_finished()
@@ -345,8 +345,8 @@ class LogScanner:
     def _delete_finished(self) -> None:
         """Delete the records whose offsets were committed at least `kept_s` ago."""
         now = time.monotonic()
-        # A partition has an `anchor` until the scanner has verified that Kafka did not truncate it.
-        verified = [log for log in self._owned.logs.values() if log.anchor is None]
+        # A partition has an `unverified_offset` until the scanner has verified that Kafka did not truncate it.
+        verified = [log for log in self._owned.logs.values() if log.unverified_offset is None]
         committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
         old_enough = self._completed.committed(committed, now)  # may include partitions that were closed since
         self._deleter.delete_below({key: offset for key, offset in old_enough.items() if key in committed})

@@ -29,7 +29,7 @@ from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, find_
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.records import PartitionId
 
-ASK_S = 4.0  # the timeout of one request
+REQUEST_TIMEOUT_S = 4.0
 CHECKPOINT_S = 15.0  # the timeout for reading a checkpoint
 
 _log = logging.getLogger(__name__)
@@ -130,7 +130,7 @@ class Opener:
         The result is never `UNKNOWN` (-1). If the commit's epoch is unknown, every record therefore counts as newer,
         and the search for a truncation ends at the first retained offset.
         """
-        record = next(self._ranges.read(partition, offset, end, time.monotonic() + ASK_S), None)
+        record = next(self._ranges.read(partition, offset, end, time.monotonic() + REQUEST_TIMEOUT_S), None)
         if record is None:
             raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
         return max(0, epoch_of(record))
@@ -138,14 +138,16 @@ class Opener:
     def _offsets(self, topic: str, numbers: Sequence[int], which: int) -> dict[int, int]:
         """Return each partition's first or end offset. `which` is `OFFSET_BEGINNING` or `OFFSET_END`."""
         request = [TopicPartition(topic, number, which) for number in numbers]
-        found = _by_number(self._consumer.offsets_for_times(request, timeout=ASK_S))
+        found = _by_number(self._consumer.offsets_for_times(request, timeout=REQUEST_TIMEOUT_S))
         if any(part.offset < 0 for part in found.values()):
             raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
         return {number: part.offset for number, part in found.items()}
 
 
 def _committed(consumer: Consumer, topic: str, numbers: Sequence[int]) -> dict[int, TopicPartition]:
-    return _by_number(consumer.committed([TopicPartition(topic, number) for number in numbers], timeout=ASK_S))
+    return _by_number(
+        consumer.committed([TopicPartition(topic, number) for number in numbers], timeout=REQUEST_TIMEOUT_S)
+    )
 
 
 def _by_number(parts: Sequence[TopicPartition]) -> dict[int, TopicPartition]:

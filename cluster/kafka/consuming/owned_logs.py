@@ -33,9 +33,9 @@ class OwnedLog:
         id: The topic and the partition number.
         partition: The topic, the partition number and a unique ID of this assignment. Events carry this value.
         position: The next offset to scan.
-        anchor: The offset of the first fetch, or None once the scanner has checked that Kafka did not truncate the
-            partition. It is one before `position` if that record still exists. The record's Kafka leader epoch reveals
-            an earlier truncation, and lets the client library detect later ones.
+        unverified_offset: The offset of the first fetch, or None once the scanner has checked that Kafka did not
+            truncate the partition. It is one before `position` if that record still exists. The record's Kafka leader
+            epoch reveals an earlier truncation, and lets the client library detect later ones.
         saved: Tracks the committed offset and the commits that are still pending.
     """
 
@@ -43,7 +43,7 @@ class OwnedLog:
         self.id, self.grant_epoch = partition, grant.epoch
         self.partition = LogPartition(*partition, next(_assignments))
         self.position = opening.position
-        self.anchor: int | None = max(opening.low, opening.position - 1)
+        self.unverified_offset: int | None = max(opening.low, opening.position - 1)
         self.is_leaving = False
         self.saved = SavedProgress(partition, opening)
 

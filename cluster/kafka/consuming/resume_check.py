@@ -23,7 +23,7 @@ from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.writing.producer import record_position
 
-ASK_S = 2.0  # timeout of the request for the committed offsets
+REQUEST_TIMEOUT_S = 2.0  # timeout of the request for the committed offsets
 PartitionRef = tuple[str, int]  # topic, partition
 
 _log = logging.getLogger(__name__)
@@ -68,7 +68,7 @@ class ResumeCheck:
         rewound: set[PartitionRef] = set()
         try:
             committed = self._consumer.committed(
-                [TopicPartition(*partition_ref) for partition_ref in firsts], timeout=ASK_S
+                [TopicPartition(*partition_ref) for partition_ref in firsts], timeout=REQUEST_TIMEOUT_S
             )
         except KafkaException as error:
             # The partitions stay unchecked. Seek back to their first records, so that the next read repeats the check.

@@ -78,7 +78,7 @@ class Scan:
             if gone := [TopicPartition(*key) for key, log in old.items() if new.get(key) is not log]:
                 consumer.incremental_unassign(gone)
             if added := [log for key, log in new.items() if old.get(key) is not log]:
-                consumer.incremental_assign([TopicPartition(*log.id, log.anchor or 0) for log in added])
+                consumer.incremental_assign([TopicPartition(*log.id, log.unverified_offset or 0) for log in added])
             self._assigned = new
 
     def _handle(self, messages: Sequence[Message]) -> None:
@@ -102,15 +102,15 @@ class Scan:
     def _deliver(self, log: OwnedLog, records: list[Message]) -> None:
         """Pass on one partition's records, or reopen the partition if its log was truncated."""
         saved, first, last_epoch = log.saved, records[0], epoch_of(records[-1])
-        # `log.position` is the next offset to scan. The first fetch starts one record earlier, at `log.anchor`, to
-        # detect truncation. If that record has a newer Kafka leader epoch than before, or if any other record below
-        # `log.position` arrives, the partition was truncated. Otherwise the anchor is skipped, as it was already read.
+        # `log.position` is the next offset to scan. The first fetch starts one record earlier, to detect truncation. If
+        # that record has a newer Kafka leader epoch than before, or if any other record below `log.position` arrives,
+        # the partition was truncated. Otherwise the record is skipped, as it was already read.
         if (first.offset() or 0) < log.position:
             is_replaced = saved.leader_epoch != UNKNOWN and epoch_of(first) > saved.leader_epoch
-            if first.offset() != log.anchor or is_replaced:
+            if first.offset() != log.unverified_offset or is_replaced:
                 return self._reopen(log)
             del records[0]
-        log.anchor = None
+        log.unverified_offset = None
         saved.leader_epoch = max(saved.leader_epoch, last_epoch)
         if records:
             offsets, keys, values = columns_of(records)

@@ -34,7 +34,7 @@ PARTITION = 0  # the owner topic has only one
 BEAT_EVERY_S = 1.0
 SILENCE_S = 6.0  # after this long without a heartbeat, a node counts as dead
 POLL_S = 0.25
-ASK_S = 2.0
+REQUEST_TIMEOUT_S = 2.0
 ENTRIES_MAX = 100  # Kafka accepts 4,096 bytes of metadata by default
 
 _log = logging.getLogger(__name__)
@@ -61,14 +61,14 @@ class Heartbeat:
 
     def stop(self) -> None:
         """Remove this node's entry, so that a takeover need not wait. It gives up soon if Kafka is unreachable."""
-        self._thread.stop(ASK_S)
+        self._thread.stop(REQUEST_TIMEOUT_S)
 
     def _run(self) -> None:
         with closing(self.client):
             failures = 0
             while not self._thread.stopping.is_set():
                 try:
-                    with self.client.use(ASK_S) as client:
+                    with self.client.use(REQUEST_TIMEOUT_S) as client:
                         self._commit(client, [f"{self._id}:{secrets.token_hex(4)}"])
                     failures = 0
                 except KafkaException as error:
@@ -77,12 +77,12 @@ class Heartbeat:
                     if failures == SILENCE_S // BEAT_EVERY_S:
                         _log.warning("heartbeat_not_stored group=%s why=%s", self._group, error.args[0].str())
                 self._thread.stopping.wait(BEAT_EVERY_S)
-            with suppress(KafkaException), self.client.use(ASK_S) as client:
+            with suppress(KafkaException), self.client.use(REQUEST_TIMEOUT_S) as client:
                 self._commit(client, [])
 
     def _commit(self, client: Consumer, own: list[str]) -> None:
         """Commit `own`, which is this node's entry or nothing, with the other nodes' entries that changed recently."""
-        offset, entries = _read(client, [self.topic], ASK_S)
+        offset, entries = _read(client, [self.topic], REQUEST_TIMEOUT_S)
         now = time.monotonic()
         self._first_seen = {one: self._first_seen.get(one, now) for one in entries if not one.startswith(self._id)}
         others = [entry for entry, seen in self._first_seen.items() if now - seen < SILENCE_S]
@@ -114,7 +114,7 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
                     return True
                 time.sleep(POLL_S)
                 before, read_at = entries, time.monotonic()
-                _, entries = _read(client, topics, ASK_S)
+                _, entries = _read(client, topics, REQUEST_TIMEOUT_S)
                 if entries != before:
                     changed_at = time.monotonic()
         except KafkaException as error:

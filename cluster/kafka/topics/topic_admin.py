@@ -155,7 +155,7 @@ def repair_topics(
         Unavailable: Kafka did not answer a request.
     """
     metadata = _await_topics(kafka, topics, timeout_s)
-    replicas = {topic: copies_of(metadata[topic]) for topic in (*topics, *if_present) if topic in metadata}
+    replicas = {topic: replication_factor_of(metadata[topic]) for topic in (*topics, *if_present) if topic in metadata}
     wanted = {topic: settings for topic in replicas if (settings := wanted_settings(topic, replicas[topic]))}
     unapplied = apply_settings(kafka, wanted, dry_run=dry_run, timeout_s=timeout_s)
     require_safety(kafka, unapplied, acks)
@@ -183,7 +183,7 @@ def _await_topics(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: fl
         time.sleep(METADATA_POLL_S)
 
 
-def copies_of(found: Any) -> int:
+def replication_factor_of(found: Any) -> int:
     """Return the lowest replica count among the partitions in a topic's metadata."""
     return min(len(part.replicas) for part in found.partitions.values())
 

@@ -21,7 +21,7 @@ from quorate.cluster.values.formats.owner_record import Owner, owner_of
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import delay_group, keyed_topics, owner_topic
 
-ASK_S = 8.0
+REQUEST_TIMEOUT_S = 8.0
 EMPTY_EVERY_S = 0.5  # how often to check whether the consumer groups are empty
 
 
@@ -35,7 +35,7 @@ class TopicOwner:
         """Return the current owner, if there is one. With `create`, a missing owner topic is created."""
         if create:
             ensure_topics(self._kafka, [self.topic])
-        with TopicSlice(self._kafka, self.topic, timeout_s=ASK_S) as topic:
+        with TopicSlice(self._kafka, self.topic, timeout_s=REQUEST_TIMEOUT_S) as topic:
             return owner_of((record.offset, record.value) for record in topic.records("", {PARTITION: 0}))
 
     def is_in_use(self, within_s: float) -> bool:
@@ -56,14 +56,14 @@ class TopicOwner:
     def were_used(self) -> bool:
         """Return whether a task was ever written to the topics, even if its record has been deleted since."""
         topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
-        return has_had_records(self._kafka, topics, timeout_s=ASK_S)
+        return has_had_records(self._kafka, topics, timeout_s=REQUEST_TIMEOUT_S)
 
     def _has_group_members(self, admin: AdminClient) -> bool:
         """Return whether a consumer group that versions 0.1 and 0.2 join has any member."""
         try:
-            existing = admin.list_topics(timeout=ASK_S).topics
+            existing = admin.list_topics(timeout=REQUEST_TIMEOUT_S).topics
             groups = [delay_group(self._prefix), *(topic for topic in legacy_topics(self._prefix) if topic in existing)]
-            found = [future.result(ASK_S) for future in admin.describe_consumer_groups(groups).values()]
+            found = [future.result(REQUEST_TIMEOUT_S) for future in admin.describe_consumer_groups(groups).values()]
             return any(group.members for group in found)
         except (KafkaException, TimeoutError) as error:
             raise Unavailable(f"the consumer groups of the topics cannot be read from Kafka: {error}") from error

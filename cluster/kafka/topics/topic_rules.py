@@ -18,20 +18,20 @@ Settings = Mapping[str, str]
 SEGMENT_BYTES = 32 * 1024 * 1024  # Kafka deletes whole segments, so this much of a finished partition remains
 KEPT_FOREVER = {"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"}
 MIN_IN_SYNC, UNCLEAN_ELECTION = "min.insync.replicas", "unclean.leader.election.enable"
-COPIES_FOR_QUORUM = 3  # with this many replicas, `acks=all` requires two of them
+REPLICAS_FOR_QUORUM = 3  # with this many replicas, `acks=all` requires two of them
 OPTIONAL = ("segment.bytes", "segment.ms")  # these only free disk space sooner
 
 
-def wanted_settings(topic: str, copies: int) -> dict[str, str]:
-    """Return the settings of a topic with `copies` replicas, the most important first.
+def wanted_settings(topic: str, replicas: int) -> dict[str, str]:
+    """Return the settings of a topic with this many replicas, the most important first.
 
     The retention of results and history is not included, because node settings determine it.
     """
     expires = _expires(topic)
     wanted = {} if expires else dict(KEPT_FOREVER)
-    if copies >= COPIES_FOR_QUORUM:
+    if replicas >= REPLICAS_FOR_QUORUM:
         wanted[MIN_IN_SYNC] = "2"
-    if copies > 1:
+    if replicas > 1:
         wanted[UNCLEAN_ELECTION] = "false"
     if not (expires or is_dead_topic(topic) or is_owner_topic(topic)):
         wanted["segment.bytes"] = str(SEGMENT_BYTES)
@@ -43,7 +43,7 @@ def _expires(topic: str) -> bool:
     return is_results_topic(topic) or is_history_topic(topic)
 
 
-def differing(wanted: Settings, present: Settings) -> dict[str, str]:
+def unmet_settings(wanted: Settings, present: Settings) -> dict[str, str]:
     """Return the `wanted` settings that `present` lacks. More in-sync replicas than wanted are acceptable."""
     return {
         name: value
@@ -52,7 +52,7 @@ def differing(wanted: Settings, present: Settings) -> dict[str, str]:
     }
 
 
-def in_steps(settings: Settings) -> list[dict[str, str]]:
+def split_into_requests(settings: Settings) -> list[dict[str, str]]:
     """Split settings into separate requests.
 
     The retention settings stay together: `cleanup.policy=delete` alone would activate a compacted topic's time limit.

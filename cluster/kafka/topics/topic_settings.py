@@ -16,8 +16,15 @@ from itertools import zip_longest
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
-from quorate.cluster.kafka.access.kafka_retry import AGAIN_S, STALE_METADATA
-from quorate.cluster.kafka.topics.topic_rules import Settings, as_text, differing, in_steps, is_optional, is_required
+from quorate.cluster.kafka.access.kafka_retry import RETRY_DELAY_S, STALE_METADATA
+from quorate.cluster.kafka.topics.topic_rules import (
+    Settings,
+    as_text,
+    is_optional,
+    is_required,
+    split_into_requests,
+    unmet_settings,
+)
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError
 
@@ -85,7 +92,7 @@ def read_settings(
                 error.__traceback__ = None  # it would keep the admin client and its threads in a cycle with the future
             else:
                 present[resource.name] = {name: one.value for name, one in entries.items() if one.value is not None}
-        time.sleep(AGAIN_S if left else 0.0)
+        time.sleep(RETRY_DELAY_S if left else 0.0)
     return present, failed
 
 
@@ -103,10 +110,12 @@ def apply_settings(
     unapplied = [
         Unapplied(topic=topic, wanted=step, present={}, failure=failure)
         for topic, failure in read_failures.items()
-        for step in in_steps(wanted[topic])
+        for step in split_into_requests(wanted[topic])
     ]
     # Each request has the next step of every topic that still has one.
-    for steps in zip_longest(*(in_steps(differing(wanted[topic], present[topic])) for topic in present)):
+    for steps in zip_longest(
+        *(split_into_requests(unmet_settings(wanted[topic], present[topic])) for topic in present)
+    ):
         changes = {topic: step for topic, step in zip(present, steps, strict=True) if step}
         for topic, failure in _alter(admin, changes, dry_run, timeout_s):
             found = {name: present[topic][name] for name in changes[topic] if name in present[topic]}

@@ -10,9 +10,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.cluster.kafka.access.access_check import connect
-from quorate.cluster.kafka.topics.topic_admin import copies_of, new_topic
+from quorate.cluster.kafka.topics.topic_admin import new_topic, replication_factor_of
 from quorate.cluster.kafka.topics.topic_partitions import how_to_add
-from quorate.cluster.kafka.topics.topic_rules import OPTIONAL, differing, in_steps, is_optional, wanted_settings
+from quorate.cluster.kafka.topics.topic_rules import (
+    OPTIONAL,
+    is_optional,
+    split_into_requests,
+    unmet_settings,
+    wanted_settings,
+)
 from quorate.cluster.kafka.topics.topic_settings import how_to_set, read_settings, tool
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
@@ -62,9 +68,9 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
     ]
     topics = [*all_topics(prefix), owner_topic(prefix), *legacy]
     found = {topic: one for topic in topics if (one := metadata.topics.get(topic)) is not None and one.partitions}
-    copies = {topic: copies_of(one) for topic, one in found.items()}
+    copies = {topic: replication_factor_of(one) for topic, one in found.items()}
     settings, unreadable = read_settings(admin, found, timeout_s)
-    to_set = {topic: differing(wanted_settings(topic, copies[topic]), settings[topic]) for topic in settings}
+    to_set = {topic: unmet_settings(wanted_settings(topic, copies[topic]), settings[topic]) for topic in settings}
     states = []
     for topic in topics:
         if topic in found:
@@ -104,7 +110,7 @@ def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str
         if one.is_missing:
             lines.append(_how_to_create(kafka, one))
         # The command that creates a topic already includes its required settings.
-        steps = [step for step in in_steps(one.to_set) if is_optional(step) or not one.is_missing]
+        steps = [step for step in split_into_requests(one.to_set) if is_optional(step) or not one.is_missing]
         lines += [how_to_set(kafka, one.topic, step) for step in steps]
         if one.lacks_partitions:
             lines.append(how_to_add(kafka, one.topic, one.to_have))

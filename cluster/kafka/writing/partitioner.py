@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from quorate.cluster.values.log.topics import LANES
 
-TOGETHER = 4
-TASKS_TOGETHER = 256
+KEY_GROUP_SIZE = 4
+TASK_KEY_GROUP_SIZE = 256
 _LONG_LANES = tuple(f".{lane}." for lane in LANES if lane.endswith("-long"))
 # The multiplier for Fibonacci hashing: it spreads consecutive groups evenly, and no stride of keys hits one partition
 # only.
@@ -23,12 +23,12 @@ _BITS_64 = (1 << 64) - 1
 KEY_BYTES = 8
 
 
-def keys_together(topic: str) -> int:
+def key_group_size(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
     if topic.endswith(".tasks"):
-        return TASKS_TOGETHER
+        return TASK_KEY_GROUP_SIZE
     # Earlier versions have a topic per lane (class of tasks), and spread the tasks of long lanes one by one.
-    return 1 if any(lane in topic for lane in _LONG_LANES) else TOGETHER
+    return 1 if any(lane in topic for lane in _LONG_LANES) else KEY_GROUP_SIZE
 
 
 def partition_of(key: bytes, group_size: int, partitions: int) -> int:

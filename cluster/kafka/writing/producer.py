@@ -21,7 +21,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
-from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, keys_together, partition_of
+from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, key_group_size, partition_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 
@@ -68,8 +68,8 @@ class TaskProducer:
     that a broker rejects every request after a gap in the sequence numbers, but a broker accepts any sequence number in
     the first request from a producer that it does not know.
 
-    With `counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in use, and
-    shares the partition counts of that other producer.
+    With `partition_counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in
+    use, and shares the partition counts of that other producer.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class TaskProducer:
         name: str,
         linger_ms: float = LINGER_MS,
         timeout_s: float = 30.0,
-        counts_from: TaskProducer | None = None,
+        partition_counts_from: TaskProducer | None = None,
     ) -> None:
         properties = QUIET | {
             "acks": acks,
@@ -93,9 +93,11 @@ class TaskProducer:
         }
         access = KafkaAccess.of(kafka)
         self._config, self._name = access.client(properties | {"error_cb": Refusals(access, log_refusal)}), name
-        self._is_on_demand = counts_from is not None
+        self._is_on_demand = partition_counts_from is not None
         # By topic: the partition counts in use, and those that Kafka reported last, which may be higher.
-        self._partition_counts: dict[str, int] = {} if counts_from is None else counts_from._partition_counts
+        self._partition_counts: dict[str, int] = (
+            {} if partition_counts_from is None else partition_counts_from._partition_counts
+        )
         self._reported_counts: dict[str, int] = {}
         # Sends that wait for their topic's partition count.
         self._held: list[_HeldSend] = []
@@ -147,7 +149,7 @@ class TaskProducer:
     ) -> None:
         """Queue the records in one batch per partition, and report those that the client library refuses."""
         # `group_size` is the number of consecutive task IDs that share a partition.
-        group_size, partitions = keys_together(topic), self._partition_counts.get(topic, 0)
+        group_size, partitions = key_group_size(topic), self._partition_counts.get(topic, 0)
         if not partitions and fixed_partition is None and any(len(key) == KEY_BYTES for key, _ in records):
             return self._hold(_HeldSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
         reports = _DeliveryReports(on_answers, self._sends_with_reports)

@@ -14,7 +14,7 @@ from typing import Generic, TypeVar
 
 from quorate.cluster.kafka.writing.producer import Answer, Record, TaskProducer
 
-AGAIN_S = 0.2  # between two attempts of a failed write
+RETRY_DELAY_S = 0.2  # between two attempts of a failed write
 
 Context = TypeVar("Context")
 
@@ -64,7 +64,7 @@ class ReliableStore(Generic[Context]):
             failed = [at for at, reason in answers if reason is not None]
             if failed:
                 self.retries += len(failed)
-                self._to_retry.append((now + AGAIN_S, write.only(failed)))
+                self._to_retry.append((now + RETRY_DELAY_S, write.only(failed)))
             if acknowledged:
                 found.append((write.context, acknowledged))
         return found

@@ -44,7 +44,7 @@ from quorate.cluster.engine.delay.delay_instructions import (
     TierRecord,
 )
 from quorate.cluster.engine.delay.due_runs import DueRuns
-from quorate.cluster.engine.life.retry_record import to_be_claimed
+from quorate.cluster.engine.life.retry_record import with_claim_required
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.truncation import TruncationDetector
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
@@ -335,7 +335,7 @@ class Delayer:
         """Move offered tasks to the task topic. With `must_claim`, they will be claimed before they run."""
         records = self._offered.end(origin, offsets)
         if must_claim:
-            records = [moving._replace(value=to_be_claimed(moving.value)) for moving in records]
+            records = [moving._replace(value=with_claim_required(moving.value)) for moving in records]
         self._execute(self._delay_flow.requeue(origin.queue, records))
 
     def _revoke_slow_runs(self, now: float) -> None:

@@ -15,7 +15,7 @@ import logging
 import time
 from collections.abc import Sequence
 
-from quorate.cluster.engine.life.retry_record import to_be_claimed
+from quorate.cluster.engine.life.retry_record import with_claim_required
 from quorate.cluster.engine.outcomes.unfinished_pages import NOT_DELAYED
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
@@ -53,7 +53,7 @@ class EarlyRuns:
             errors[key] = ""
             if record.due_ms > now_ms + SOON_MS:
                 try:
-                    copy = encode_delayed(Delayed(now_ms, record.queue, to_be_claimed(record.value)))
+                    copy = encode_delayed(Delayed(now_ms, record.queue, with_claim_required(record.value)))
                     copies.append(ToStore(replacement_of(key, record), key, now_ms, self._topic, copy))
                 except RecordError as error:
                     errors[key] = str(error)

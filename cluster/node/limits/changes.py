@@ -36,7 +36,7 @@ from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.members.reachability import is_refused
 from quorate.cluster.node.submitting.confirmed_store import UNIQUE_VALUE
 from quorate.cluster.values.errors import Refused, Unavailable
-from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, still_unique
+from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, unique_in_use_message
 from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuorum
 from quorate.consensus import Refused as RefusedByLedger
 
@@ -143,7 +143,7 @@ class OperatorChanges:
         if answer.key is None:
             return 0
         if not answer.is_free:
-            raise Refused(still_unique(value, answer.key))
+            raise Refused(unique_in_use_message(value, answer.key))
         _log.info("unique_value_freed who=%s task=%d", who or "unknown", answer.key)
         return answer.key
 

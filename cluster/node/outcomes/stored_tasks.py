@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
-from quorate.cluster.kafka.writing.partitioner import keys_together, partition_of
+from quorate.cluster.kafka.writing.partitioner import key_group_size, partition_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
@@ -62,9 +62,9 @@ class StoredTasks:
         missing = {encode_key(key): key for key in wanted}
         spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
         partition_counts = Counter(topic for topic, _ in spans)
-        # The partition of each key in each topic. `keys_together` is how many consecutive keys share a partition.
+        # The partition of each key in each topic.
         expected = {
-            (topic, partition_of(key, keys_together(topic), count))
+            (topic, partition_of(key, key_group_size(topic), count))
             for topic, count in partition_counts.items()
             for key in missing
         }

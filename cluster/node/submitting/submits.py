@@ -53,9 +53,9 @@ from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import DUE, PRIORITIES, delay_topic, tasks_topic
 from quorate.cluster.values.refusals import (
-    behind_failure,
     encode_new_task,
     order_digest,
+    predecessor_refusal,
     refuse_key,
     refuse_names,
     refuse_options,
@@ -177,7 +177,7 @@ class Submits:
             assert isinstance(route, _Route), "else it was refused"
             key = task.key or next(new_keys)
             if task.order_key and task.order_key in failed_orders:
-                answers[index] = behind_failure(key)
+                answers[index] = predecessor_refusal(key)
                 continue
             try:
                 topic, value, due_ms = self._record(task, route, now)

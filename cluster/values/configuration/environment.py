@@ -15,7 +15,7 @@ OTHER_VARIABLES = ("API", "CA", "CACHE", "CERTIFICATE", "NAME", "NODE", "SLOTS",
 WORKER_VARIABLES = ("WORKERS_CA", "WORKERS_CERTIFICATE", "WORKERS_KEY", "WORKERS_TOKEN")
 
 
-def without_effect(names: Iterable[str]) -> list[str]:
+def misspelling_warnings(names: Iterable[str]) -> list[str]:
     """Return a warning for each name that is close to a known variable but is not one."""
     settings = [one.metadata.get("env", f"{PREFIX}{one.name.upper()}") for one in fields(NodeSettings)]
     known = {*settings, *(f"{PREFIX}{name}" for name in (*OTHER_VARIABLES, *WORKER_VARIABLES))}

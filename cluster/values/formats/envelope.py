@@ -39,8 +39,8 @@ RETRY_OF = "retry_of"  # the key of the dead task that this task retries
 CLAIMED = "claimed"  # the task may have started elsewhere, so a node must get exclusive rights to run it
 EXPIRES = "expires_ms"  # the wall-clock time from which no run may start
 GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differs from the handler's
-# Renaming a handler can overwrite `GUARANTEE` in its tasks. `ASKED` then keeps the original value, or "" if none.
-ASKED = "asked"
+# Renaming a handler can overwrite `GUARANTEE` in its tasks. This option then keeps the original value, or "" if none.
+ORIGINAL_GUARANTEE = "asked"
 TENANT = "tenant"  # the digest of the tenant ID, unless a header before the envelope has it (`log_record.py`)
 ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
 FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
@@ -131,10 +131,10 @@ class Columns(NamedTuple):
     submitted_ms: Sequence[int]
 
 
-def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
-    """Encode a task. Raises `RecordError` if it exceeds `RECORD_BYTES_MAX + more_bytes` or its kind is too long.
+def encode_envelope(envelope: Envelope, *, headroom_bytes: int = 0) -> bytes:
+    """Encode a task. Raises `RecordError` if it exceeds `RECORD_BYTES_MAX + headroom_bytes` or its kind is too long.
 
-    `more_bytes` leaves space for the options that a node adds to an accepted task, such as its retry history.
+    `headroom_bytes` leaves space for the options that a node adds to an accepted task, such as its retry history.
     """
     arguments, zones = split_zones(envelope.arguments)
     fields = (envelope.handler, envelope.kind, arguments, envelope.after, envelope.submitted_ms)
@@ -142,7 +142,7 @@ def encode_envelope(envelope: Envelope, *, more_bytes: int = 0) -> bytes:
     if not options:
         return encode_task(*fields)
     head = HEAD_WITH_DUTIES if EXPIRES in envelope.options else HEAD_WITH_OPTIONS
-    return head + _checked(envelope.handler, envelope.kind, msgpack.packb((*fields, options)), more_bytes)
+    return head + _checked(envelope.handler, envelope.kind, msgpack.packb((*fields, options)), headroom_bytes)
 
 
 def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted_ms: int) -> bytes:
@@ -155,9 +155,9 @@ def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted
     return HEAD + _checked(handler, kind, msgpack.packb((handler, kind, arguments, after, submitted_ms)))
 
 
-def _checked(handler: str, kind: str, body: bytes, more_bytes: int = 0) -> bytes:
+def _checked(handler: str, kind: str, body: bytes, headroom_bytes: int = 0) -> bytes:
     """Return `body`, or raise `RecordError` if it or the kind is too long."""
-    if len(body) > RECORD_BYTES_MAX + more_bytes:
+    if len(body) > RECORD_BYTES_MAX + headroom_bytes:
         raise RecordError(
             f"task of handler {handler!r} is {len(body)} bytes, the limit is {RECORD_BYTES_MAX}: "
             "store the data elsewhere and send a reference"

@@ -30,7 +30,7 @@ def tier_s(rest_ms: int) -> int | None:
     return TIERS_S[found - 1] if found else None
 
 
-def leaves_ms(wait_s: int, placed_ms: int) -> int:
+def tier_exit_ms(wait_s: int, placed_ms: int) -> int:
     """Return when a record that entered the tier of `wait_s` at `placed_ms` leaves it."""
     return placed_ms + wait_s * 1000 - int(1000 * min(wait_s / EARLY_SHARE, EARLY_MAX_S))
 

@@ -15,7 +15,7 @@ import pytest
 from quorate.cluster.client.client import Client, TaskHandle
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.kafka.queries.lag import LagReader
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, TaskDead
 from quorate.cluster.values.log.topics import delay_group, delay_topic
@@ -105,7 +105,8 @@ def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(harness: Clust
     file = str(harness.file)
     first = harness.client.submit("note", file, 0)
     harness.begun(
-        first, *harness.client.submit_many("note", [(file, 0)] * (TASKS_TOGETHER - first.key % TASKS_TOGETHER))
+        first,
+        *harness.client.submit_many("note", [(file, 0)] * (TASK_KEY_GROUP_SIZE - first.key % TASK_KEY_GROUP_SIZE)),
     )
     harness.client.pause("handler:note")
     waiting = harness.client.submit_many("note", [(file, 0.02)] * 250)

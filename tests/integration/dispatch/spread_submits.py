@@ -10,7 +10,7 @@ from quorate import TaskGroup
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import Arguments, SharedOptions, new_tasks
 from quorate.cluster.client.submit_errors import accepted
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import PARTITIONS
 
@@ -19,8 +19,8 @@ def spread_keys(client: Client, count: int) -> list[int]:
     """Reserve keys that belong to the partitions of the task topic in turn."""
     by_partition: list[list[int]] = [[] for _ in range(PARTITIONS)]
     while min(map(len, by_partition)) * PARTITIONS < count:
-        for key in client.reserve(PARTITIONS * TASKS_TOGETHER):
-            by_partition[partition_of(encode_key(key), TASKS_TOGETHER, PARTITIONS)].append(key)
+        for key in client.reserve(PARTITIONS * TASK_KEY_GROUP_SIZE):
+            by_partition[partition_of(encode_key(key), TASK_KEY_GROUP_SIZE, PARTITIONS)].append(key)
     return [by_partition[number % PARTITIONS][number // PARTITIONS] for number in range(count)]
 
 

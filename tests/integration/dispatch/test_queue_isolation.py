@@ -12,7 +12,7 @@ import pytest
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.engine.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.values.errors import Exhausted
 from quorate.cluster.values.formats.checkpoint import parse_pointer
 from quorate.cluster.values.formats.envelope import CLAIMED, encode_key
@@ -65,8 +65,8 @@ def block(cluster: QueuedCluster) -> list[int]:
 
 
 def keys_in(cluster: QueuedCluster, partition: int, count: int) -> list[int]:
-    keys = cluster.client.reserve(2 * PARTITIONS * (count + TASKS_TOGETHER))
-    return [key for key in keys if partition_of(encode_key(key), TASKS_TOGETHER, PARTITIONS) == partition][:count]
+    keys = cluster.client.reserve(2 * PARTITIONS * (count + TASK_KEY_GROUP_SIZE))
+    return [key for key in keys if partition_of(encode_key(key), TASK_KEY_GROUP_SIZE, PARTITIONS) == partition][:count]
 
 
 def store_in_doubt(cluster: QueuedCluster, keys: Sequence[int], folder: Path) -> None:

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 
 from quorate import AsyncClient, Client, Refused, TaskHandle, TaskState, WaitTimeout
 from quorate.cluster.cli.main import app
-from quorate.cluster.kafka.writing.partitioner import TOGETHER
+from quorate.cluster.kafka.writing.partitioner import KEY_GROUP_SIZE
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
@@ -272,7 +272,7 @@ def test_a_task_without_retries_is_explained_with_its_traceback(nodes: Nodes) ->
 
 def test_an_overdue_task_is_explained_as_such(nodes: Nodes, kafka: str) -> None:
     """The record before it is not due, so the owner does not reach it, as if it were far behind."""
-    first = next(key for key in nodes.client.reserve(2 * TOGETHER) if key % TOGETHER == 0)
+    first = next(key for key in nodes.client.reserve(2 * KEY_GROUP_SIZE) if key % KEY_GROUP_SIZE == 0)
     now_ms, task = int(time.time() * 1000), encode_task("mail", "", encode_arguments((1,), {}), 0, 1)
     producer = TaskProducer(kafka, acks="all", name="test")
     try:

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.partitioner import TASKS_TOGETHER, partition_of
+from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.kafka.writing.producer import (
     PRODUCER_QUEUE_RECORDS_MAX,
     Answer,
@@ -98,7 +98,7 @@ def test_the_first_records_of_a_new_topic_go_to_the_partitions_of_their_keys(
     assert set(producer.produce_many([(topic, key, b"value") for key in keys], timeout_s=WITHIN_S)) == {None}
     with closing(whole_topics_consumer(kafka, [topic], timeout_s=WITHIN_S)) as consumer:
         found = {record.key(): record.partition() for record in consumer.consume(len(keys), WITHIN_S)}
-    assert found == {key: partition_of(key, TASKS_TOGETHER, PARTITIONS) for key in keys}
+    assert found == {key: partition_of(key, TASK_KEY_GROUP_SIZE, PARTITIONS) for key in keys}
 
 
 def test_a_task_that_waits_for_the_partition_count_fails_after_the_timeout(lonely: TaskProducer) -> None:

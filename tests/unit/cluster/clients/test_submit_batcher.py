@@ -32,9 +32,9 @@ class Wire:
         self.error: BaseException | None = None
 
     def call(
-        self, tasks: Sequence[NewTask], timeout_s: float, on_keys: Callable[[Sequence[int]], None]
+        self, tasks: Sequence[NewTask], timeout_s: float, on_keys_assigned: Callable[[Sequence[int]], None]
     ) -> list[Submitted]:
-        on_keys([one.key for one in tasks])
+        on_keys_assigned([one.key for one in tasks])
         self.calls.append([one.key for one in tasks])
         self.has_begun.release()
         assert self.may_end.acquire(timeout=WITHIN_S)
@@ -239,7 +239,7 @@ def test_the_asyncio_form_gathers_too_and_survives_a_cancelled_caller() -> None:
         calls: list[list[int]] = []
         gate = asyncio.Event()
 
-        async def call(tasks: Sequence[NewTask], timeout_s: float, on_keys: object) -> list[Submitted]:
+        async def call(tasks: Sequence[NewTask], timeout_s: float, on_keys_assigned: object) -> list[Submitted]:
             calls.append([one.key for one in tasks])
             await gate.wait()
             return [Submitted(key=one.key) for one in tasks]
@@ -265,7 +265,7 @@ def test_a_closed_asyncio_form_leaves_nobody_waiting() -> None:
     async def session() -> None:
         has_begun = asyncio.Event()
 
-        async def call(tasks: Sequence[NewTask], timeout_s: float, on_keys: object) -> list[Submitted]:
+        async def call(tasks: Sequence[NewTask], timeout_s: float, on_keys_assigned: object) -> list[Submitted]:
             has_begun.set()
             await asyncio.Event().wait()
             return []

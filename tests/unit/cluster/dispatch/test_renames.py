@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.engine.dispatch.renamed_task import renamed
-from quorate.cluster.engine.life.retry_record import PROMISED
+from quorate.cluster.engine.life.retry_record import PRIOR_GUARANTEE
 from quorate.cluster.engine.outcomes.dead_search import retry_of_dead
 from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb, parse_change
 from quorate.cluster.engine.tables.limits import LimitsState, changed
@@ -71,8 +71,8 @@ def run_as(envelope: Envelope, rules: OperatorRules = NO_RULES, *, may_have_run:
     [
         (0, {}, False, None),  # nothing ran, or an at-least-once task
         (0, {GUARANTEE: "exactly-once"}, False, "exactly-once"),
-        (1, {PROMISED: "at-least-once"}, True, None),
-        (1, {PROMISED: "exactly-once"}, True, "exactly-once"),
+        (1, {PRIOR_GUARANTEE: "at-least-once"}, True, None),
+        (1, {PRIOR_GUARANTEE: "exactly-once"}, True, "exactly-once"),
         (1, {}, True, "exactly-once"),  # no guarantee was recorded, but at-most-once tasks have no retries
         (0, {}, True, "at-most-once"),  # the outcome and the guarantee of its first attempt are unknown
         (0, {GUARANTEE: "exactly-once"}, True, "exactly-once"),

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.kafka.topics.topic_rules import KEPT_FOREVER, differing, in_steps, wanted_settings
+from quorate.cluster.kafka.topics.topic_rules import KEPT_FOREVER, split_into_requests, unmet_settings, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import Failure, Unapplied, UnsafeTopics, require_safety
 
 pytestmark = pytest.mark.unit
 
 
 def test_retention_is_requested_first_and_every_other_setting_alone() -> None:
-    assert in_steps(wanted_settings("q.tasks", 3)) == [
+    assert split_into_requests(wanted_settings("q.tasks", 3)) == [
         KEPT_FOREVER,
         {"min.insync.replicas": "2"},
         {"unclean.leader.election.enable": "false"},
@@ -23,7 +23,7 @@ def test_retention_is_requested_first_and_every_other_setting_alone() -> None:
 
 @pytest.mark.parametrize(("present", "is_lacking"), [("1", True), ("2", False), ("3", False)])
 def test_more_in_sync_replicas_than_needed_are_left_alone(present: str, is_lacking: bool) -> None:
-    assert bool(differing({"min.insync.replicas": "2"}, {"min.insync.replicas": present})) is is_lacking
+    assert bool(unmet_settings({"min.insync.replicas": "2"}, {"min.insync.replicas": present})) is is_lacking
 
 
 def unapplied(name: str, present: str | None, *, is_final: bool = True) -> list[Unapplied]:

@@ -10,7 +10,7 @@ from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import RecordsArrived
 from quorate.cluster.engine.life.fast_path_events import DeadLetter, Delivered, Disposal, Drop, Event, Undecodable
 from quorate.cluster.engine.life.record_sorter import RecordSorter
-from quorate.cluster.engine.life.retry_record import to_be_claimed
+from quorate.cluster.engine.life.retry_record import with_claim_required
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
@@ -156,7 +156,7 @@ def test_a_record_of_a_claimed_key_is_claimed_even_when_it_is_purged(world: Worl
 
 def test_retries_and_copies_are_claimed_with_what_their_options_say(world: World) -> None:
     again = encode_envelope(Envelope(handler="h", arguments=b"", after=4, options={"node_deaths": 2}))
-    held = to_be_claimed(task("h"))
+    held = with_claim_required(task("h"))
     short, claimed = world.sort((1, task("h")), (2, again), (3, held))
     assert short == [1]
     assert [(record.after, record.deaths) for record in claimed] == [(4, 2), (0, 0)]
@@ -181,7 +181,7 @@ def test_a_key_with_a_ledger_entry_is_claimed_and_its_released_attempts_are_know
 
 
 def test_a_first_run_that_a_former_owner_may_have_started_counts_as_one_node_death(world: World) -> None:
-    held = to_be_claimed(task("h"))
+    held = with_claim_required(task("h"))
     _, claimed = world.sort((1, task("h")), (2, held), suspect_below=2)
     assert [record.deaths for record in claimed] == [1, 0]
 

@@ -6,11 +6,11 @@ import pytest
 
 from quorate.cluster.engine.life.retry_record import (
     ATTEMPTS_KEPT_MAX,
-    MORE_BYTES_MAX,
+    HEADROOM_BYTES,
     RetryPlanner,
-    answered_of,
     deaths_of,
     last_traceback,
+    ordinary_failures_of,
     with_tenant,
 )
 from quorate.cluster.values.errors import RecordError
@@ -70,11 +70,11 @@ def test_a_retry_is_the_record_with_its_attempt_its_history_and_its_hour() -> No
 @pytest.mark.parametrize("policy", [Retry(), Retry(on={"TaskDied": Retry(max_attempts=9)})])
 def test_failures_that_ended_no_process_are_told_from_deaths(policy: Retry) -> None:
     desk, record = retrying(policy), Envelope(handler="h", arguments=b"a")
-    assert answered_of(record.options) == 0
+    assert ordinary_failures_of(record.options) == 0
     faults = [BROKEN, fault_of(Outcome(1, 1, Status.DIED)), BROKEN, Fault(after_s=1.0)]
     for attempt, fault in enumerate(faults, 1):
         _, _, record = again(desk, record, "x", attempt, fault=fault)
-    assert answered_of(record.options) == 3
+    assert ordinary_failures_of(record.options) == 3
 
 
 def test_an_attempt_that_was_nobodys_fault_is_told_apart() -> None:
@@ -142,7 +142,7 @@ def test_a_record_of_the_largest_size_can_be_retried_and_die() -> None:
     # Then
     verdict = desk.decide(record, BROKEN, text)
     attempts = desk.attempts(record, 60, text, NOW_MS)
-    value = encode_envelope(record, more_bytes=MORE_BYTES_MAX)
+    value = encode_envelope(record, headroom_bytes=HEADROOM_BYTES)
     assert len(encode_dead(verdict.reason, value, attempts=attempts)) < MESSAGE_BYTES_MAX - 1000
 
 
