@@ -191,7 +191,7 @@ class KeyReads:
         """Return the sorted addresses of the voting members, as of the last committed membership change."""
         raft = self._started()
         # The ledger lists no members until the first membership change.
-        return raft.ledger.members.nodes or raft.replica.raft.library.members
+        return raft.ledger.members.voters or raft.replica.raft.library.members
 
     def nodes(self) -> list[str]:
         """Return the sorted addresses of the voting members and of the non-voting nodes with an open session."""

@@ -221,7 +221,7 @@ class KeyService(KeyCalls, KeyReads):
     @property
     def certificate_ends(self) -> datetime | None:
         """The expiry time of the certificate that this node presents to peers, or `None` without TLS."""
-        return None if self._raft is None else self._raft.certificate_ends
+        return None if self._raft is None else self._raft.certificate_expiry
 
     def lease(self) -> tuple[int, float]:
         """Return this node's session and the time until which no other node can take over its claims.

@@ -100,7 +100,7 @@ class LedgerCalls:
             deadline=time.monotonic() + timeout_s,
             size_bytes=operation.size_bytes,
             needs_session=operation.needs_session,
-            alone=operation.alone,
+            is_membership_change=operation.is_membership_change,
             urgent=operation.urgent,
             mergeable=operation.mergeable,
             opcode=operation.opcode,

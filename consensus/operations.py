@@ -30,7 +30,7 @@ from quorate.consensus.ledger.bindings import VALUE_CHARACTERS_MAX
 from quorate.consensus.ledger.blocks import RESERVE_KEYS_MAX
 from quorate.consensus.ledger.claim import ClaimKind, Decision
 from quorate.consensus.ledger.claims import WHY_CHARACTERS_MAX
-from quorate.consensus.ledger.commands import FIRST_FOREIGN_OPCODE, Opcode, decode_runs, encode_pairs, encode_runs
+from quorate.consensus.ledger.commands import FIRST_FOREIGN_OPCODE, Opcode, decode_ranges, encode_pairs, encode_ranges
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import CancelKind
 from quorate.consensus.ledger.shares import NAME_CHARACTERS_MAX, TOTAL_MAX
@@ -145,7 +145,7 @@ class Operation(Generic[Answer]):
     read: Callable[[Any], Answer]  # converts the ledger's raw answer to the caller's result
     size_bytes: int = 32  # upper estimate of the encoded command
     needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
-    alone: bool = False  # needs a log entry of its own, as a membership change does
+    is_membership_change: bool = False  # such a command needs a log entry of its own
     urgent: bool = False  # flush the entry before acknowledging it, in any sync mode
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
     opcode: int = 0  # set only if version 0.1 lacks the command, to refuse it until all members support it
@@ -236,7 +236,7 @@ def execute(
         if not any(raw):
             return [ExecuteAnswer.NEW] * len(bare_keys)
         kinds = (ExecuteAnswer.LATE, ExecuteAnswer.ALREADY, ExecuteAnswer.OVERTAKEN)
-        not_new = {key: kind for kind, runs in zip(kinds, raw, strict=True) for run in decode_runs(runs) for key in run}
+        not_new = {key: kind for kind, ranges in zip(kinds, raw, strict=True) for key in _decode_keys(ranges)}
         return [not_new.get(key, ExecuteAnswer.NEW) for key in bare_keys]
 
     return Operation(
@@ -358,15 +358,15 @@ def change_group(before: Iterable[str], after: Iterable[str]) -> Operation[tuple
         command=lambda _: [Opcode.GROUP, old, new],
         read=tuple,
         size_bytes=COMMAND_BYTES + sum(4 + 4 * len(node) for node in (*old, *new)),
-        alone=True,
+        is_membership_change=True,
     )
 
 
 def _encode_keys(keys: Iterable[int]) -> list[int]:
-    """Validate keys and encode them as runs of consecutive keys, `[first, count, gap, count, ...]`."""
-    runs = encode_runs(keys)
-    _check_limits(sum(runs[1::2]) if not isinstance(keys, range) else len(keys), runs)
-    return runs
+    """Validate keys and encode them as ranges of consecutive keys, `[first, count, gap, count, ...]`."""
+    ranges = encode_ranges(keys)
+    _check_limits(sum(ranges[1::2]) if not isinstance(keys, range) else len(keys), ranges)
+    return ranges
 
 
 def _mergeable(opcode: Opcode, pairs: Sequence[Pair], *, values_per_key: int) -> MergeableCommand | None:
@@ -415,5 +415,5 @@ def _in_order(keys: list[int] | Sequence[int], answers: list[Answer]) -> list[An
     return [by_key[key] for key in keys]
 
 
-def _decode_keys(runs: list[int]) -> list[int]:
-    return [key for run in decode_runs(runs) for key in run]
+def _decode_keys(ranges: list[int]) -> list[int]:
+    return [key for key_range in decode_ranges(ranges) for key in key_range]

@@ -24,7 +24,7 @@ from quorate.consensus.ledger.commands import Entry, decode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.table import Table
 from quorate.consensus.raft.membership import MEMBERSHIP
-from quorate.consensus.raft.recovery import align, group_log
+from quorate.consensus.raft.recovery import load_membership_history, reconcile_journal
 from quorate.consensus.replica.replica import REGULAR
 from quorate.consensus.storage.directory import IDENTITY_NAME, lock_directory, open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
@@ -146,7 +146,7 @@ class StoredLedger:
         """
         moved = _move_away(directory) if directory.exists() else None
         directory.mkdir(parents=True)
-        self._ledger.members.nodes = (node,)
+        self._ledger.members.voters = (node,)
         storage = open_storage(
             DirectoryDisk(directory),
             cluster=self.cluster,
@@ -198,7 +198,7 @@ class StoredLedger:
             )
             try:
                 start = storage.snapshots.newest()
-                align(storage.journal, start)
+                reconcile_journal(storage.journal, start)
                 if start is not None:
                     self._ledger.load(start.sections)
                 applied = 0 if start is None else start.head.index
@@ -208,7 +208,7 @@ class StoredLedger:
                 for command, index, term in entries:
                     if index > applied and (data := _entry_bytes(command)) is not None:
                         self._ledger.apply(data, term)
-                self.members = group_log(storage.journal, storage.founders, start).current
+                self.members = load_membership_history(storage.journal, storage.founders, start).current
                 self._before, self._last = entries[-2:]
                 self._advance_time(entries[-RECENT_ENTRIES:])
             finally:

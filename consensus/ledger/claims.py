@@ -17,7 +17,7 @@ as executed (finished, with any outcome), `marks.py` removes its claim through o
 For speed, claims have two compact forms. A *row* is one claim packed into two integers (`claim.py`). A *first claim* is
 a claim on a key that was never claimed before; a batch of them is stored as a bitmap of keys (`claim_rows.py`).
 
-Commands and answers encode a set of keys as ranges of consecutive keys, which `commands.py` calls "runs".
+Commands and answers encode a set of keys as ranges of consecutive keys (see `commands.py`).
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ from quorate.consensus.ledger.commands import (
     CommandRefused,
     Opcode,
     Pairs,
-    encode_runs,
+    encode_ranges,
     parse_pairs,
-    parse_runs,
+    parse_ranges,
 )
 from quorate.consensus.ledger.executed import Executed, Outcome
 from quorate.consensus.ledger.packed_map import PackedMap
@@ -169,7 +169,7 @@ class Claims:
 
     def parse_key_ranges(self, encoded: Any, *, keys_max: int = COMMAND_KEYS_MAX) -> list[int]:
         """Decode a command's ranges of keys as `[start, stop, ...]`, and refuse keys that were never reserved."""
-        return parse_runs(encoded, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=keys_max)
+        return parse_ranges(encoded, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=keys_max)
 
     def apply(self, command: list[Any], context: Context) -> Any:
         match command:
@@ -273,12 +273,12 @@ class Claims:
         self._rows.change([claim._replace(state=ClaimState.IN_DOUBT).change() for claim in own_claims])
         for claim in own_claims:
             self._doubts.put(claim.key, doubt)
-        return encode_runs(claim.key for claim in own_claims)
+        return encode_ranges(claim.key for claim in own_claims)
 
     def _resolve(self, decision: Decision, bounds: list[int]) -> list[int]:
         """Apply an operator's decision to the keys in doubt within `bounds`, and return them as encoded ranges."""
         doubted = [claim for claim in self.within(bounds) if claim.state is ClaimState.IN_DOUBT]
-        encoded_keys = encode_runs(claim.key for claim in doubted)
+        encoded_keys = encode_ranges(claim.key for claim in doubted)
         match decision:
             case Decision.EXECUTED:
                 # Encoded ranges alternate gaps and lengths, so their running sums are the bounds.

@@ -10,8 +10,8 @@ A Raft entry is `[version, proposer, seq, answered_below, time_ms, [command, ...
 - `answered_below` says that the proposer no longer needs the answers of lower sequence numbers.
 - `time_ms` is the proposer's wall clock, used for timestamps and for expiry, such as that of unique values.
 
-A command is `[opcode, ...]`. Keys are encoded as *runs*, `[first, count, gap, count, ...]`, where each gap is counted
-from the end of the previous run. Keys with a number each are encoded as *pairs*, `[first, number, gap, number, ...]`,
+A command is `[opcode, ...]`. Keys are encoded as *ranges*, `[first, count, gap, count, ...]`, where each gap is counted
+from the end of the previous range. Keys with a number each are encoded as *pairs*, `[first, number, gap, number, ...]`,
 with strictly ascending keys. 4,096 consecutive keys thus take a few bytes, and 4,096 scattered keys still fit in an
 entry.
 """
@@ -46,25 +46,25 @@ class Opcode(enum.IntEnum):
     RENEW = 2  # [session] -> number of renewals so far
     CLOSE_SESSION = 3  # [session] -> None; [session, expected renewals] -> whether this command closed it
     RESERVE = 4  # [session, count] -> first key
-    # EXECUTE answers with three lists of keys, each encoded as runs: those reported after their session had closed,
+    # EXECUTE answers with three lists of keys, each encoded as ranges: those reported after their session had closed,
     # those that were already executed, and those that have been claimed again since. See marks.py.
-    EXECUTE = 5  # [session, outcome, runs] -> [late, already executed, overtaken]
+    EXECUTE = 5  # [session, outcome, ranges] -> [late, already executed, overtaken]
     EXECUTE_CLAIMED = 6  # [session, outcome, (key, attempt) pairs] -> as for EXECUTE
     CLAIM = 7  # [session, (key, after) pairs] -> [kind, attempt, session] for each key, flat
     RELEASE = 8  # [session, (key, attempt) pairs] -> for each key, 1 if this session held the claim, else 0
     FAIL = 9  # [session, (key, attempt) pairs] -> 1 or 0 for each key
-    DOUBT = 10  # [session, why, runs] -> runs of the keys that are now in doubt
-    RESOLVE = 11  # [decision, runs] -> runs of the keys that were in doubt
+    DOUBT = 10  # [session, why, ranges] -> ranges of the keys that are now in doubt
+    RESOLVE = 11  # [decision, ranges] -> ranges of the keys that were in doubt
     BIND = 12  # [value, key, until_ms] -> [winning key, confirmed]
     CONFIRM = 13  # [value, key] -> whether this key is bound
-    CANCEL = 14  # [runs] -> [kind, session] for each key, flat
+    CANCEL = 14  # [ranges] -> [kind, session] for each key, flat
     GROUP = 15  # [before, after] -> after; must be the only command in its entry
     UNBIND = 16  # [value] -> [key that owns or owned the value, or 0; whether the value is free]
     SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> the amount that the session holds of each total
 
 
 # Every version supports the opcodes up to this one. Version 0.1 has no others, and does not report which ones it has.
-KNOWN_TO_ALL = Opcode.GROUP
+BASELINE_OPCODE_MAX = Opcode.GROUP
 
 
 class Entry(NamedTuple):
@@ -127,26 +127,26 @@ class NewerEntry(Exception):
     """An entry was written by a newer version. This node cannot apply it and must stop."""
 
 
-def encode_runs(keys: Iterable[int]) -> list[int]:
-    """Encode keys as runs. The keys may be in any order, and duplicates count once."""
+def encode_ranges(keys: Iterable[int]) -> list[int]:
+    """Encode keys as ranges. The keys may be in any order, and duplicates count once."""
     if isinstance(keys, range) and keys.step == 1:
         return [keys.start, len(keys)] if keys else []
     if isinstance(keys, list) and len(keys) < 2:
         return [keys[0], 1] if keys else []
-    runs: list[int] = []
+    ranges: list[int] = []
     end = 0
     for key in sorted(set(keys)):
-        if runs and key == end:
-            runs[-1] += 1
+        if ranges and key == end:
+            ranges[-1] += 1
         else:
-            runs += [key - end, 1]
+            ranges += [key - end, 1]
         end = key + 1
-    return runs
+    return ranges
 
 
-def decode_runs(runs: list[int]) -> Iterator[range]:
-    """Yield the range of keys of each run."""
-    bounds = list(accumulate(runs))
+def decode_ranges(ranges: list[int]) -> Iterator[range]:
+    """Yield each encoded range as a `range`."""
+    bounds = list(accumulate(ranges))
     return (range(first, stop) for first, stop in zip(bounds[::2], bounds[1::2], strict=True))
 
 
@@ -169,14 +169,14 @@ def encode_pairs(pairs: Iterable[tuple[int, int]]) -> list[int]:
     return flat
 
 
-def parse_runs(runs: Any, *, first_key: int, next_key: int, keys_max: int) -> list[int]:
-    """Validate runs and return the ascending bounds `[first, stop, first, stop, ...]`, or raise `CommandRefused`."""
-    if not isinstance(runs, list) or len(runs) % 2 or not _whole_numbers(runs):
+def parse_ranges(ranges: Any, *, first_key: int, next_key: int, keys_max: int) -> list[int]:
+    """Validate ranges and return the ascending bounds `[first, stop, first, stop, ...]`, or raise `CommandRefused`."""
+    if not isinstance(ranges, list) or len(ranges) % 2 or not _whole_numbers(ranges):
         raise CommandRefused("malformed runs of keys")
-    if not runs:
+    if not ranges:
         return []
-    bounds = list(accumulate(runs))
-    if min(runs[1::2]) < 1 or sum(runs[1::2]) > keys_max:  # the odd positions are the counts
+    bounds = list(accumulate(ranges))
+    if min(ranges[1::2]) < 1 or sum(ranges[1::2]) > keys_max:  # the odd positions are the counts
         raise CommandRefused(f"a command names 1 to {keys_max} keys")
     _check_handed_out(bounds[0], bounds[-1], first_key, next_key)
     return bounds

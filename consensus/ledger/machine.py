@@ -98,7 +98,7 @@ class LedgerMachine:
         self._extend_hash(data, term, _without_messages(answers, packed))
         return Applied(entry.proposer, entry.seq, answers)
 
-    def knows(self, proposer: int, seq: int) -> bool:
+    def is_duplicate(self, proposer: int, seq: int) -> bool:
         """Return whether this entry has been applied or is too old to be, so that it can have no further effect."""
         incarnation = self.sessions.incarnation_of(proposer)
         return incarnation is not None and (seq in incarnation.answers or seq < incarnation.answered_below)

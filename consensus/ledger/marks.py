@@ -18,7 +18,7 @@ the claim over, although the first node may still finish the task and report it.
 If a holder cannot find out whether the effect has happened, its claim is *in doubt* until an operator decides.
 
 Both `EXECUTE` commands are answered with three lists of keys: late, already executed and overtaken. Commands and
-answers carry keys in run-length encoding (`runs`, `encode_runs`). Decoded, they become `bounds`, a flat list of ranges:
+answers carry keys as encoded `ranges` (see `commands.py`). Decoded, they become `bounds`, a flat list of ranges:
 `[start, stop, start, stop, ...]`.
 
 A key is always marked before its claim is removed. Other threads read the claims and then the marks without a lock, and
@@ -37,7 +37,7 @@ import msgpack
 from quorate.consensus.ledger.blocks import RESERVE_KEYS_MAX
 from quorate.consensus.ledger.claim import ATTEMPT_MASK, FLAG_BITS, Claim
 from quorate.consensus.ledger.claims import Claims
-from quorate.consensus.ledger.commands import CommandRefused, Opcode, encode_runs
+from quorate.consensus.ledger.commands import CommandRefused, Opcode, encode_ranges
 from quorate.consensus.ledger.executed import Executed, Outcome
 from quorate.consensus.ledger.packed_rows import Row
 from quorate.consensus.ledger.sessions import Sessions
@@ -111,17 +111,17 @@ class Marks:
 
     def apply(self, command: list[Any], context: Context) -> Any:
         match command:
-            case [Opcode.EXECUTE, int(session), str(outcome), runs]:
+            case [Opcode.EXECUTE, int(session), str(outcome), ranges]:
                 self._sessions.require_known(session)
-                bounds = self._claims.parse_key_ranges(runs, keys_max=RESERVE_KEYS_MAX)
+                bounds = self._claims.parse_key_ranges(ranges, keys_max=RESERVE_KEYS_MAX)
                 return self._execute(session, _outcome(outcome), bounds, context.time_ms)
             case [Opcode.EXECUTE_CLAIMED, int(session), str(outcome), pairs]:
                 self._sessions.require_known(session)
                 return self._execute_claimed(
                     session, _outcome(outcome), *self._claims.parse_key_pairs(pairs), context.time_ms
                 )
-            case [Opcode.CANCEL, runs]:
-                return self._cancel(self._claims.parse_key_ranges(runs))
+            case [Opcode.CANCEL, ranges]:
+                return self._cancel(self._claims.parse_key_ranges(ranges))
             case _:
                 raise CommandRefused("malformed execute or cancel")
 
@@ -142,7 +142,7 @@ class Marks:
             [DoubleEffect(claim.key, session, 0, claim.session, claim.attempt, time_ms) for claim in taken_over]
         )
         late_keys = difference(keys, already) if late else {}
-        return [encode_runs(to_list(late_keys)), encode_runs(to_list(already)), encode_runs(overtaken)]
+        return [encode_ranges(to_list(late_keys)), encode_ranges(to_list(already)), encode_ranges(overtaken)]
 
     def _execute_claimed(
         self, session: int, outcome: Outcome, keys: list[int], attempts: list[int], time_ms: int
@@ -201,14 +201,14 @@ class Marks:
             accepted.append((key, row))
             if closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
-        newly_marked = encode_runs([*unclaimed, *(key for key, _ in accepted)])
-        # Encoded runs alternate gaps and lengths, so their running sums are the bounds of the ranges.
+        newly_marked = encode_ranges([*unclaimed, *(key for key, _ in accepted)])
+        # Encoded ranges alternate gaps and lengths, so their running sums are the bounds of the ranges.
         self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
         flagged_claims = self._claims.remove_rows(accepted)  # returns only the claims that have a flag set
         # After a takeover (`disturbed`) or an operator's decision (`resolved`), an earlier attempt may still report.
         self._remember_winners([claim for claim in flagged_claims if claim.disturbed or claim.resolved])
         self._record_double_effects(doubles)
-        return [encode_runs(late), encode_runs(already), encode_runs(overtaken)]
+        return [encode_ranges(late), encode_ranges(already), encode_ranges(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
         """Cancel the keys, except those that are executed or whose claim is held or in doubt (`standing`).
@@ -229,7 +229,7 @@ class Marks:
             else:
                 cancelled.append(key)
                 answers += (CancelKind.CANCELLED, 0)
-        self._executed.mark(from_ranges(list(accumulate(encode_runs(cancelled)))), Outcome.CANCELLED)
+        self._executed.mark(from_ranges(list(accumulate(encode_ranges(cancelled)))), Outcome.CANCELLED)
         self._claims.remove_claims([claims[key] for key in cancelled if key in claims])
         return answers
 

@@ -19,30 +19,30 @@ MEMBERS_MAX = 31
 
 
 class Members:
-    """The sorted members in `nodes`, which any thread may read. It is empty until the first membership change."""
+    """The sorted members in `voters`, which any thread may read. It is empty until the first membership change."""
 
     name = "members"
     version = 1
     opcodes = (Opcode.GROUP,)
 
     def __init__(self) -> None:
-        self.nodes: tuple[str, ...] = ()
+        self.voters: tuple[str, ...] = ()
 
     def apply(self, command: list[Any], context: Context) -> Any:
         match command:
             case [Opcode.GROUP, list(before), list(after)] if _is_group(before) and _is_group(after):
-                self.nodes = tuple(after)
+                self.voters = tuple(after)
                 return after
             case _:
                 raise CommandRefused(f"a group is 1 to {MEMBERS_MAX} different node names, sorted")
 
     def freeze(self) -> Iterator[bytes]:
         """Serialize the members for a snapshot."""
-        return iter([bytes(msgpack.packb(self.nodes))])
+        return iter([bytes(msgpack.packb(self.voters))])
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         [piece] = pieces
-        self.nodes = tuple(msgpack.unpackb(piece))
+        self.voters = tuple(msgpack.unpackb(piece))
 
 
 def _is_group(nodes: list[Any]) -> bool:

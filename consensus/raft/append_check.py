@@ -38,7 +38,7 @@ class Mismatch:
 class Accept:
     """The append matches. The caller must truncate, append and flush before it acknowledges `next_index`."""
 
-    cut_from: int | None  # the index from which to truncate the log, if it conflicts
+    truncate_from: int | None  # the index from which to truncate the log, if it conflicts
     entries: Sequence[LogEntry]
     next_index: int
     commit_index: int
@@ -93,12 +93,12 @@ def check_append(
         matching += 1
     new_entries = entries[matching:]
     # If the log already has an entry at the index of the first new one, the two conflict.
-    cut_from = new_entries[0][1] if new_entries and new_entries[0][1] <= last else None
-    if cut_from is not None and cut_from <= commit_index:
-        return Divergence(reason=f"the leader would cut entry {cut_from}, which is committed here")
+    truncate_from = new_entries[0][1] if new_entries and new_entries[0][1] <= last else None
+    if truncate_from is not None and truncate_from <= commit_index:
+        return Divergence(reason=f"the leader would cut entry {truncate_from}, which is committed here")
     known_index = max(last_sent_index, commit_index)  # the log is known to equal the leader's up to here
     return Accept(
-        cut_from=cut_from,
+        truncate_from=truncate_from,
         entries=new_entries,
         next_index=known_index + 1,
         commit_index=max(commit_index, min(leader_commit, known_index)),

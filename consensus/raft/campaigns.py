@@ -144,6 +144,6 @@ class Campaigns:
     def on_leader_lost(self) -> None:
         """Start an election soon, without waiting for the timeout, because the connection to the leader has closed."""
         self._leader_seen_at = float("-inf")
-        self._library.campaign_by(
+        self._library.cap_election_deadline(
             self._clock() + self._environment.rng.uniform(0.0, self._environment.config.election_min_s / 2)
         )

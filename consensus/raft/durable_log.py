@@ -21,7 +21,7 @@ from quorate.consensus.raft.append_check import LogEntry, first_index
 from quorate.consensus.raft.elections import LogEnd
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
-from quorate.consensus.raft.membership import GroupLog, group_change
+from quorate.consensus.raft.membership import MembershipHistory, decode_membership_change
 from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.snapshots import SnapshotHead
@@ -45,7 +45,7 @@ class DurableLog:
     pysyncobj, which holds this node's Raft term and role.
 
     Attributes:
-        groups: The history of the Raft group's membership, according to the entries in the log.
+        memberships: The history of the Raft group's membership, according to the entries in the log.
         must_catch_up: Whether this node may have lost entries that it acknowledged, for example with its disk. While
             this is set, the node votes only in unanimous elections. The flag is stored on disk.
         disk_full: The error message while the disk is full, otherwise `None`.
@@ -53,9 +53,14 @@ class DurableLog:
     """
 
     def __init__(
-        self, environment: Environment, library: Library, storage: Storage, groups: GroupLog, sync_interval_s: float
+        self,
+        environment: Environment,
+        library: Library,
+        storage: Storage,
+        memberships: MembershipHistory,
+        sync_interval_s: float,
     ) -> None:
-        self.journal, self.groups = storage.journal, groups
+        self.journal, self.memberships = storage.journal, memberships
         self.must_catch_up = storage.must_catch_up
         self.disk_full: str | None = None
         self.urgent = False  # whether the next `flush` must sync, regardless of the sync interval
@@ -76,14 +81,14 @@ class DurableLog:
         self.journal.add(command, index, term)
         if is_urgent(command):
             self.urgent = True
-        change = group_change(command)
+        change = decode_membership_change(command)
         if change is not None:
-            self.groups.append(index, change.after)
+            self.memberships.append(index, change.after)
 
-    def cut(self, index: int) -> None:
+    def truncate(self, index: int) -> None:
         """Remove all entries from `index` on."""
         self.journal.deleteEntriesFrom(index - first_index(self.journal))
-        self.groups.cut(index)
+        self.memberships.truncate(index)
         self.urgent = True
 
     def reset_to_snapshot(self, head: SnapshotHead) -> None:
@@ -91,7 +96,7 @@ class DurableLog:
         self.journal.clear()
         self.journal.add(*head.before)
         self.journal.add(*head.last)
-        self.groups = GroupLog(head.members, head.index)
+        self.memberships = MembershipHistory(head.members, head.index)
         self.urgent = True
 
     def caught_up(self) -> None:

@@ -37,7 +37,7 @@ class StateMachine(Protocol):
         """Replace the state with that of `snapshot`."""
         ...
 
-    def knows(self, proposer: int, seq: int) -> bool:
+    def is_duplicate(self, proposer: int, seq: int) -> bool:
         """Return whether the entry with this proposing process and sequence number has already been applied."""
         ...
 

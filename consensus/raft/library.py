@@ -4,7 +4,7 @@ pysyncobj is a Raft library. Names such as `_SyncObj__raftLeader` are its privat
 *tick* is one iteration of its event loop.
 
 The library handles node states, terms, campaigns, and the counting of votes and matched entries. `_LibraryNode`
-overrides its defective methods and delegates them to `Decisions`. Codes such as A10 and F1 identify the defects in
+overrides its defective methods and delegates them to `RaftCallbacks`. Codes such as A10 and F1 identify the defects in
 docs/develop/consensus.md.
 """
 
@@ -40,7 +40,7 @@ FOLLOWER = 0  # pysyncobj's value for the follower state
 _GLOBALS = threading.Lock()  # held while pysyncobj's module globals are patched for one node
 
 
-class Decisions(Protocol):
+class RaftCallbacks(Protocol):
     """The callbacks that replace the library's own logic, in the order in which a tick calls them."""
 
     def may_campaign(self) -> bool:
@@ -59,10 +59,10 @@ class Decisions(Protocol):
         """Apply committed entries. Return whether to send the new commit index to the followers immediately."""
         ...
 
-    def take_proposals(self) -> None: ...
+    def submit_proposals(self) -> None: ...
 
-    def send_appends(self, nodes: Iterable[Any], *, beat: bool, now: float) -> None:
-        """Send each node the entries that it lacks. If `beat` is true, send a heartbeat to those that lack none."""
+    def send_appends(self, nodes: Iterable[Any], *, heartbeat: bool, now: float) -> None:
+        """Send each node the entries that it lacks. If `heartbeat` is true, send a heartbeat to those that lack none."""
         ...
 
     def receive(self, wait_s: float) -> None:
@@ -79,13 +79,13 @@ class Library:
     """One pysyncobj node. Peers are identified by `host:port`, and `members` is the current membership."""
 
     def __init__(
-        self, environment: Environment, members: tuple[str, ...], journal: Journal, decisions: Decisions
+        self, environment: Environment, members: tuple[str, ...], journal: Journal, callbacks: RaftCallbacks
     ) -> None:
         _check_version()
         self.members, self._environment = members, environment
         with _GLOBALS:  # otherwise a node that another thread builds concurrently could get this node's journal
-            _replace_globals(journal, environment.clock, decisions.receive)
-            self.node = _LibraryNode(environment, members, decisions)
+            _replace_globals(journal, environment.clock, callbacks.receive)
+            self.node = _LibraryNode(environment, members, callbacks)
 
     @property
     def term(self) -> int:
@@ -164,7 +164,7 @@ class Library:
                 self._environment.clock() + self._environment.election_timeout_s()
             )
 
-    def campaign_by(self, time_s: float) -> None:
+    def cap_election_deadline(self, time_s: float) -> None:
         """Make the election timeout end no later than `time_s`."""
         self.node._SyncObj__raftElectionDeadline = min(time_s, self.node._SyncObj__raftElectionDeadline)
 
@@ -205,7 +205,7 @@ class Library:
         self.last_applied = index
         self.commit_index = max(self.commit_index, index)
 
-    def regroup(self, members: tuple[str, ...]) -> tuple[set[Any], set[Any]]:
+    def set_members(self, members: tuple[str, ...]) -> tuple[set[Any], set[Any]]:
         """Set the membership. Return the library's nodes that were removed and those that were added."""
         others = {Node(member) for member in members if member != self._environment.node}
         before: set[Any] = self.node._SyncObj__otherNodes
@@ -221,8 +221,8 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
 
     _SyncObj__newAppendEntriesTime: float
 
-    def __init__(self, environment: Environment, members: tuple[str, ...], decisions: Decisions) -> None:
-        self._environment, self._decisions = environment, decisions
+    def __init__(self, environment: Environment, members: tuple[str, ...], callbacks: RaftCallbacks) -> None:
+        self._environment, self._callbacks = environment, callbacks
         config = environment.config
         SyncObj.__init__(
             self,
@@ -240,7 +240,7 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
                 journalFile="by createJournal",  # a placeholder: the patched `createJournal` ignores the path
             ),
             nodeClass=Node,
-            transport=_LinkTransport(environment.links, decisions),
+            transport=_LinkTransport(environment.links, callbacks),
         )
         # Unregister the library's remote administration commands.
         for utility in ("status", "add", "remove", "set_version", "transfer"):
@@ -251,23 +251,23 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
 
     def _SyncObj__connectedToAnyone(self) -> bool:
         """Decide whether to campaign. The library calls this once the election timeout has passed."""
-        return self._decisions.may_campaign()
+        return self._callbacks.may_campaign()
 
     def _SyncObj__onBecomeLeader(self) -> None:
-        self._decisions.become_leader()
+        self._callbacks.become_leader()
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        return self._decisions.apply_committed()
+        return self._callbacks.apply_committed()
 
     def _checkCommandsToApply(self) -> None:
-        self._decisions.take_proposals()
+        self._callbacks.submit_proposals()
 
     def _SyncObj__sendAppendEntries(self) -> None:
         now = self._environment.clock()
-        beat = now >= self._SyncObj__newAppendEntriesTime
-        if beat:
+        heartbeat = now >= self._SyncObj__newAppendEntriesTime
+        if heartbeat:
             self._SyncObj__newAppendEntriesTime = now + self._environment.config.heartbeat_s
-        self._decisions.send_appends(self._SyncObj__connectedNodes, beat=beat, now=now)
+        self._callbacks.send_appends(self._SyncObj__connectedNodes, heartbeat=heartbeat, now=now)
 
     def _SyncObj__tryLogCompaction(self) -> None:
         """Do nothing, because `Replica` decides when to compact the log."""
@@ -278,13 +278,13 @@ class _LinkTransport(Transport):  # type: ignore[misc]
 
     ready = True
 
-    def __init__(self, links: Links, decisions: Decisions) -> None:
+    def __init__(self, links: Links, callbacks: RaftCallbacks) -> None:
         super().__init__(None, None, ())
-        self._links, self._decisions = links, decisions
+        self._links, self._callbacks = links, callbacks
 
     def send(self, node: Any, message: dict[str, Any]) -> bool:
         if message["type"] == "request_vote":
-            message["unanimous"] = self._decisions.unanimous()
+            message["unanimous"] = self._callbacks.unanimous()
         return self._links.send(node.id, message)
 
     def destroy(self) -> None:

@@ -27,7 +27,7 @@ CATCH_UP_ENTRIES_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class GroupRecord:
+class MembershipRecord:
     """The membership that takes effect with the log entry at `index`."""
 
     index: int
@@ -35,7 +35,7 @@ class GroupRecord:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GroupChange:
+class MembershipChange:
     """A decoded membership command.
 
     Attributes:
@@ -51,7 +51,7 @@ class GroupChange:
     after: tuple[str, ...]
 
 
-def group_change(command: bytes) -> GroupChange | None:
+def decode_membership_change(command: bytes) -> MembershipChange | None:
     """Decode a membership command. Return `None` if it is malformed or another kind of command."""
     if command[:1] != MEMBERSHIP:
         return None
@@ -61,13 +61,13 @@ def group_change(command: bytes) -> GroupChange | None:
         return None
     match entry.commands:
         case [[Opcode.GROUP, list(before), list(after)]]:
-            return GroupChange(proposer=entry.proposer, seq=entry.seq, before=tuple(before), after=tuple(after))
+            return MembershipChange(proposer=entry.proposer, seq=entry.seq, before=tuple(before), after=tuple(after))
         case _:
             return None
 
 
 def refusal(
-    change: GroupChange,
+    change: MembershipChange,
     *,
     group: tuple[str, ...],
     change_in_log: bool,
@@ -109,11 +109,11 @@ def refusal(
     return None
 
 
-class GroupLog:
+class MembershipHistory:
     """The memberships in the log, oldest first. The first record is the membership at the start of the log."""
 
     def __init__(self, base: tuple[str, ...], index: int = 0) -> None:
-        self._records = [GroupRecord(index, base)]
+        self._records = [MembershipRecord(index, base)]
 
     @property
     def current(self) -> tuple[str, ...]:
@@ -132,9 +132,9 @@ class GroupLog:
         return self._records[0].members
 
     def append(self, index: int, members: tuple[str, ...]) -> None:
-        self._records.append(GroupRecord(index, tuple(sorted(members))))
+        self._records.append(MembershipRecord(index, tuple(sorted(members))))
 
-    def cut(self, index: int) -> None:
+    def truncate(self, index: int) -> None:
         """Drop the records from `index` on, after the log was truncated."""
         while len(self._records) > 1 and self._records[-1].index >= index:
             self._records.pop()

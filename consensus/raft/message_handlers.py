@@ -28,7 +28,7 @@ LOG = logging.getLogger("quorate.consensus")
 
 
 class MessageHandlers:
-    """Dispatches one node's incoming messages. The caller must stop the node once `broken` is set."""
+    """Dispatches one node's incoming messages. The caller must stop the node once `fatal_error` is set."""
 
     def __init__(
         self,
@@ -46,10 +46,10 @@ class MessageHandlers:
         self._library, self._log, self._campaigns, self._peers = library, log, campaigns, peers
         self._replication, self._proposals = replication, proposals
         self._snapshots, self._machine = snapshots, machine
-        self.broken: BaseException | None = None  # the error that must stop this node
+        self.fatal_error: BaseException | None = None  # the error that must stop this node
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:
-        problem = messages.fault(message)
+        problem = messages.validation_error(message)
         if problem is not None:
             LOG.warning("message_refused node=%s peer=%s: the message %s", self._name, peer, problem)
             return
@@ -92,7 +92,7 @@ class MessageHandlers:
 
     # -- from a leader
 
-    def _follows(self, peer: str, term: int) -> bool:
+    def _accept_leader(self, peer: str, term: int) -> bool:
         """Accept `peer` as the leader of `term` if possible, and return whether to process its message.
 
         A leader with an older term is sent the current one (A9). No message is processed while the disk is full.
@@ -102,7 +102,7 @@ class MessageHandlers:
             self._links.send(peer, {"type": "newer_term", "term": own_term})
             return False
         if self._library.is_leader() and term == own_term:
-            self.broken = RuntimeError(
+            self.fatal_error = RuntimeError(
                 f"{peer} and {self._name} are both the leader of term {term}: stopping this node"
             )
             return False
@@ -117,7 +117,7 @@ class MessageHandlers:
         if entries is None:
             LOG.warning("message_refused node=%s peer=%s: its entries have a gap", self._name, peer)
             return
-        if not self._follows(peer, message["term"]):
+        if not self._accept_leader(peer, message["term"]):
             return
         decision = check_append(
             self._log.journal,
@@ -129,24 +129,24 @@ class MessageHandlers:
         )
         match decision:
             case Divergence():
-                self.broken = RuntimeError(f"{decision.reason}: {self._name} stops")
+                self.fatal_error = RuntimeError(f"{decision.reason}: {self._name} stops")
             case Mismatch():
                 self._acknowledge(peer, message, decision.next_index, success=False)
             case Accept():
-                self._take(decision)
+                self._apply_append(decision)
                 if term_at(self._log.journal, decision.commit_index) == message["term"]:
                     self._log.caught_up()  # this node now has every committed entry, up to one of the current term
                 if not message["quiet"]:  # a quiet append only updates the commit index and needs no answer
                     self._acknowledge(peer, message, decision.next_index, success=True)
 
-    def _take(self, accept: Accept) -> None:
+    def _apply_append(self, accept: Accept) -> None:
         """Apply an accepted append to the log, the commit index and the membership."""
-        if accept.cut_from is not None:
-            self._log.cut(accept.cut_from)
+        if accept.truncate_from is not None:
+            self._log.truncate(accept.truncate_from)
         for entry in accept.entries:
             self._log.add(entry)
         self._library.commit_index = accept.commit_index
-        self._peers.regroup(self._log.groups.current)
+        self._peers.set_members(self._log.memberships.current)
 
     def _acknowledge(self, peer: str, message: dict[str, Any], next_index: int, *, success: bool) -> None:
         """Queue the answer to a leader's message. It is sent after the next flush of the log."""
@@ -163,7 +163,7 @@ class MessageHandlers:
 
     def _snapshot_chunk(self, peer: str, message: dict[str, Any]) -> None:
         """Store a chunk, and install the snapshot if it is complete. Otherwise report how many bytes have arrived."""
-        if not self._follows(peer, message["term"]):
+        if not self._accept_leader(peer, message["term"]):
             return
         index = message["index"]
         if index <= self._library.commit_index:  # never move back to an older snapshot (A5)
@@ -199,7 +199,7 @@ class MessageHandlers:
             self._log.reset_to_snapshot(snapshot.head)
         self._machine.install(snapshot)
         self._library.restored(index)
-        self._peers.regroup(self._log.groups.current)
+        self._peers.set_members(self._log.memberships.current)
 
     # -- from a follower
 

@@ -64,7 +64,7 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
 }
 
 
-def fault(message: Any) -> str | None:
+def validation_error(message: Any) -> str | None:
     """Return the reason why `message` is invalid, or `None` if it is valid."""
     if not isinstance(message, dict):
         return "is not a map"

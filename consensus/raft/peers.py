@@ -28,11 +28,11 @@ class Peers:
             if member != self._name:
                 self._links.dial(member)
 
-    def regroup(self, members: tuple[str, ...]) -> None:
+    def set_members(self, members: tuple[str, ...]) -> None:
         """Switch to this membership, if it differs from the current one."""
         if members == self._library.members:
             return
-        removed, added = self._library.regroup(members)
+        removed, added = self._library.set_members(members)
         for node in removed:  # disconnect it; if it reconnects, it is a learner
             self._replication.remove(node)
             self._links.forget(node.id)

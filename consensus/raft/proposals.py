@@ -31,7 +31,7 @@ HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this lead
 
 
 class Proposals:
-    """One node's queue of proposals. Each Raft tick calls `take`, which empties the queue once it is due."""
+    """One node's queue of proposals. Each Raft tick calls `submit`, which empties the queue once it is due."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class Proposals:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def may_be_taken(self) -> bool:
+    def is_due(self) -> bool:
         return bool(self._waiting) and self.wait_s() == 0
 
     def wait_s(self) -> float:
@@ -84,9 +84,9 @@ class Proposals:
             self._hand_over_ends_at = self._clock() + HAND_OVER_S
             self._library.transfer_leadership(successor)
 
-    def take(self) -> None:
+    def submit(self) -> None:
         """Append and replicate all queued proposals, forward them to the leader, or drop them if there is no leader."""
-        if not self.may_be_taken():
+        if not self.is_due():
             return
         commands, self._waiting, self._waiting_bytes, self._has_urgent = self._waiting, deque(), 0, False
         if not self._library.is_leader():
@@ -97,7 +97,7 @@ class Proposals:
         self._appended_at = self._clock()
         for command, applied in commands:
             # `change` is `None` for an ordinary command, which is always appended.
-            change = membership.group_change(command)
+            change = membership.decode_membership_change(command)
             if change is None:
                 if command[:1] == membership.MEMBERSHIP:
                     continue  # a membership command that this version cannot decode
@@ -105,24 +105,24 @@ class Proposals:
                 continue
             self._log.add((command, self._log.end().index + 1, self._library.term))
             if change is not None:  # in Raft, a new membership applies as soon as it is in the log
-                self._peers.regroup(self._log.groups.current)
+                self._peers.set_members(self._log.memberships.current)
         self._library.replicate()
 
-    def _may_change(self, change: membership.GroupChange, applied: int | None) -> bool:
+    def _may_change(self, change: membership.MembershipChange, applied: int | None) -> bool:
         """Return whether to append a membership change now, and otherwise work toward allowing it.
 
         The proposer will repeat a change that is dropped. So that it can succeed then, this method connects to a node
         that is to be added, or starts a leadership transfer if this node is to be removed.
         """
         learners = self._library.learners()  # connected nodes that receive the log but are not members
-        is_already_applied = self._machine.knows(change.proposer, change.seq)
+        is_already_applied = self._machine.is_duplicate(change.proposer, change.seq)
         why = membership.refusal(
             change,
             group=self._library.members,
-            change_in_log=self._log.groups.changed_at > self._library.last_applied,
+            change_in_log=self._log.memberships.changed_at > self._library.last_applied,
             own_term_applied=self._library.has_applied_own_term(),
             known=is_already_applied,
-            proposer_lags=applied is not None and applied < self._log.groups.changed_at,
+            proposer_lags=applied is not None and applied < self._log.memberships.changed_at,
             leader=self._name,
             missing_entries={node.id: self._replication.missing_entries(node) for node in learners},
         )

@@ -6,7 +6,7 @@ A *tick* is one iteration of the event loop of pysyncobj, the Raft library (`lib
 1. Starts an election campaign if the leader has been silent.
 2. Advances the commit index if it is the leader, by counting the acknowledgments that earlier ticks received.
 3. Applies committed entries (`apply_committed`).
-4. Appends proposed commands to the log and sends them to the followers, if it is the leader (`take_proposals`).
+4. Appends proposed commands to the log and sends them to the followers, if it is the leader (`submit_proposals`).
 5. Flushes the log, handles incoming messages, and flushes again (`receive`).
 
 A follower sends its acknowledgments only after a flush, and a leader flushes new entries before the next tick counts
@@ -28,7 +28,7 @@ from quorate.consensus.raft.library import Library
 from quorate.consensus.raft.message_handlers import MessageHandlers
 from quorate.consensus.raft.peers import Peers
 from quorate.consensus.raft.proposals import Proposals
-from quorate.consensus.raft.recovery import align, group_log
+from quorate.consensus.raft.recovery import load_membership_history, reconcile_journal
 from quorate.consensus.raft.replication import Replication
 from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.journal import SyncMode
@@ -55,8 +55,8 @@ class RaftNode:
         start: Snapshot | None = None,
         sync: SyncMode = SyncMode.ALWAYS,
     ) -> None:
-        align(storage.journal, start)  # makes the journal, which stores the Raft log, consistent with the snapshot
-        memberships = group_log(storage.journal, storage.founders, start)  # the history of membership changes
+        reconcile_journal(storage.journal, start)
+        memberships = load_membership_history(storage.journal, storage.founders, start)
         library = Library(environment, memberships.current, storage.journal, self)
         if start is not None:
             library.restored(start.head.index)
@@ -89,7 +89,7 @@ class RaftNode:
 
     def members_at(self, index: int) -> tuple[str, ...]:
         """Return the members as of the committed entry `index`."""
-        return self.log.groups.at(index)
+        return self.log.memberships.at(index)
 
     def step(self, wait_s: float) -> None:
         """Run one tick. An exception, such as corruption, divergence or an I/O error, means that the node must stop."""
@@ -99,11 +99,11 @@ class RaftNode:
         self._ticked_at = now
         self._peers.expire_invitations(now)
         if self.campaigns.must_campaign:  # the leader is transferring leadership to this node
-            self.library.campaign_by(float("-inf"))  # expires the election timeout
-        if self._handlers.broken is None:  # `broken` is the fatal error, if one has occurred
+            self.library.cap_election_deadline(float("-inf"))  # expires the election timeout
+        if self._handlers.fatal_error is None:
             self.library.tick(wait_s)
-        if self._handlers.broken is not None:
-            raise self._handlers.broken
+        if self._handlers.fatal_error is not None:
+            raise self._handlers.fatal_error
 
     def dial_leader(self, leader: str, now: float) -> None:
         """Connect to the leader that a peer has reported, if this is a non-voting node that knows no leader.
@@ -120,7 +120,7 @@ class RaftNode:
         keep_from = min(index, self.library.last_applied) - self._config.kept_entries
         if keep_from > first:
             journal.deleteEntriesTo(keep_from - first)
-        self.log.groups.compact(index)
+        self.log.memberships.compact(index)
         # On disk, the log must reach back to the older snapshot, which is the fallback if the newest is corrupt.
         older = self.snapshots.older_index()
         if older is not None:
@@ -133,7 +133,7 @@ class RaftNode:
             self.replication.close()
             self.log.journal._destroy()
 
-    # -- callbacks for the library, which the `Decisions` protocol in `library.py` specifies
+    # -- callbacks for the library, which the `RaftCallbacks` protocol in `library.py` specifies
 
     def may_campaign(self) -> bool:
         return self.campaigns.may_campaign()
@@ -163,22 +163,22 @@ class RaftNode:
             try:
                 self._machine.apply(command, index, term)
             except Exception as error:  # after any error, the command may be half applied, so the node must stop (D2)
-                self._handlers.broken = error
+                self._handlers.fatal_error = error
                 raise
             library.last_applied = index
         # If another entry follows soon, its append carries the commit index.
         return applied < until and not self.proposals and not self._machine.proposes_soon()
 
-    def take_proposals(self) -> None:
+    def submit_proposals(self) -> None:
         """Append and replicate the queued proposals, or forward them to the leader."""
-        self.proposals.take()
+        self.proposals.submit()
 
-    def send_appends(self, nodes: Iterable[Any], *, beat: bool, now: float) -> None:
-        """Send each node the entries that it lacks. If `beat` is true, send a heartbeat to those that lack none."""
+    def send_appends(self, nodes: Iterable[Any], *, heartbeat: bool, now: float) -> None:
+        """Send each node the entries that it lacks. If `heartbeat` is true, send a heartbeat to those that lack none."""
         term, commit_index = self.library.term, self.library.commit_index
         self.replication.begin_round()
         for node in sorted(nodes, key=lambda node: str(node.id)):
-            self.replication.send_to(node, term=term, commit_index=commit_index, beat=beat, now=now)
+            self.replication.send_to(node, term=term, commit_index=commit_index, heartbeat=heartbeat, now=now)
 
     def receive(self, wait_s: float) -> None:
         """Flush the log, wait up to `wait_s` for network events, handle them, and flush again."""
@@ -206,8 +206,8 @@ class RaftNode:
         """Return whether the next tick has work to do without receiving a message."""
         library = self.library
         return (
-            self._handlers.broken is not None
-            or self.proposals.may_be_taken()
+            self._handlers.fatal_error is not None
+            or self.proposals.is_due()
             or library.commit_index > library.last_applied
             or (self._is_sole_leader() and library.commit_index < self.log.end().index)
         )

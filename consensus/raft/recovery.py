@@ -12,25 +12,25 @@ from __future__ import annotations
 
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.raft.append_check import first_index, term_at
-from quorate.consensus.raft.membership import GroupLog, group_change
+from quorate.consensus.raft.membership import MembershipHistory, decode_membership_change
 from quorate.consensus.storage.journal import Journal
-from quorate.consensus.storage.records import REJOIN
+from quorate.consensus.storage.records import REJOIN_ADVICE
 from quorate.consensus.storage.snapshots import Snapshot
 
 
-def align(journal: Journal, start: Snapshot | None) -> None:
+def reconcile_journal(journal: Journal, start: Snapshot | None) -> None:
     """Make the journal consistent with the snapshot. Raise `DataDirectoryError` if there is a gap between them."""
     if start is None:
         if len(journal) and first_index(journal) > 1:
             raise DataDirectoryError(
-                f"the journal begins at entry {first_index(journal)}, but there is no snapshot: {REJOIN}"
+                f"the journal begins at entry {first_index(journal)}, but there is no snapshot: {REJOIN_ADVICE}"
             )
         return
     command, index, term = start.head.last
     if len(journal) and first_index(journal) > index:
         raise DataDirectoryError(
             f"the journal begins at entry {first_index(journal)}, "
-            f"the newest readable snapshot ends at {index}: {REJOIN}"
+            f"the newest readable snapshot ends at {index}: {REJOIN_ADVICE}"
         )
     if len(journal) == 0 or term_at(journal, index) != term:
         journal.clear()
@@ -39,14 +39,14 @@ def align(journal: Journal, start: Snapshot | None) -> None:
         journal.sync()
 
 
-def group_log(journal: Journal, founders: tuple[str, ...], start: Snapshot | None) -> GroupLog:
+def load_membership_history(journal: Journal, founders: tuple[str, ...], start: Snapshot | None) -> MembershipHistory:
     """Rebuild the membership history. The last change in the log applies, whether or not it is committed."""
-    groups = GroupLog(tuple(sorted(founders)))
+    memberships = MembershipHistory(tuple(sorted(founders)))
     if start is not None:
-        groups = GroupLog(start.head.members, start.head.index)
+        memberships = MembershipHistory(start.head.members, start.head.index)
     for command, index, _ in journal:  # type: ignore[attr-defined]
         if start is None or index > start.head.index:
-            change = group_change(command)
+            change = decode_membership_change(command)
             if change is not None:
-                groups.append(index, change.after)
-    return groups
+                memberships.append(index, change.after)
+    return memberships

@@ -152,16 +152,16 @@ class Replication:
         """Start a round of sends, in which followers at the same index share one message that is encoded once."""
         self._round_messages.clear()
 
-    def send_to(self, node: Any, *, term: int, commit_index: int, beat: bool, now: float) -> None:
+    def send_to(self, node: Any, *, term: int, commit_index: int, heartbeat: bool, now: float) -> None:
         """Send `node` the entries that it lacks, until `UNANSWERED_MAX` appends are in flight.
 
-        If no entries are sent, send an empty append. When a heartbeat is due (`beat`), the follower must answer it.
+        If no entries are sent, send an empty append. If `heartbeat` is true, the follower must answer it.
         Otherwise the append is *quiet*: it only updates the commit index, and is not answered.
         """
         if node not in self.next_index:
             return
         if self.next_index[node] <= first_index(self._log):  # the preceding entry is no longer in memory
-            self._send_snapshot(node, term=term, beat=beat, now=now)
+            self._send_snapshot(node, term=term, heartbeat=heartbeat, now=now)
             return
         if (transfer := self._transfers.pop(node, None)) is not None:
             transfer.file.close()
@@ -176,7 +176,7 @@ class Replication:
             self.next_index[node] = next_index
             sent = True
         if not sent:
-            self._send(node.id, self._append_message(next_index, term, commit_index, quiet=not beat, empty=True))
+            self._send(node.id, self._append_message(next_index, term, commit_index, quiet=not heartbeat, empty=True))
 
     def answered(self, node: Any, message: dict[str, Any], now: float) -> None:
         """Handle an answer from this term. Raise `ValueError` if it acknowledges an entry that was never sent."""
@@ -225,7 +225,7 @@ class Replication:
             }
         return message
 
-    def _send_snapshot(self, node: Any, *, term: int, beat: bool, now: float) -> None:
+    def _send_snapshot(self, node: Any, *, term: int, heartbeat: bool, now: float) -> None:
         """Start or continue a snapshot transfer. Switch to a newer snapshot if this one is outdated or refused."""
         transfer = self._transfers.get(node)
         if transfer is None:
@@ -239,7 +239,7 @@ class Replication:
                 transfer.file.close()
                 transfer = self._transfers[node] = Transfer(file, now, self._chunk_bytes)
         messages = transfer.chunks(now)
-        if not messages and beat:
+        if not messages and heartbeat:
             messages = [transfer.probe()]
         for message in messages:
             stamped = {**message, "term": term, "number": self.numbers.next()}

@@ -46,7 +46,7 @@ UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger must store the answers
 UNKNOWN_KEPT_S = 60.0
 # With `--sync interval`, an entry that has only these commands is not flushed to disk immediately, so a power failure
 # may lose it. docs/develop/consensus.md describes the recovery.
-LAZY = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
+LAZY_SYNC_OPCODES = frozenset({Opcode.BARRIER, Opcode.RENEW, Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED})
 # The prefixes of entries other than membership changes. The second byte says whether to flush immediately.
 REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"
 
@@ -61,7 +61,7 @@ class Call:
     size_bytes: int = 32  # an upper estimate of the encoded command
     needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
     urgent: bool = False  # flush the entry before acknowledging it, whatever its commands
-    alone: bool = False  # whether this is a membership change, which must be alone in its entry
+    is_membership_change: bool = False  # such a call must be alone in its entry
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
     opens_session: bool = False  # all other calls wait for this one, because they need an open session to take effect
     opcode: int = 0  # set for commands that some members may not support
@@ -206,9 +206,9 @@ class GroupCommit:
             for call in calls:
                 call.fail(Refused(f"a value in this call, or in one batched with it, cannot be encoded: {error}"))
             return None
-        if calls[0].alone:  # a membership change
+        if calls[0].is_membership_change:
             data = MEMBERSHIP + data
-        elif all(command[0] in LAZY for command in commands) and not any(call.urgent for call in calls):
+        elif all(command[0] in LAZY_SYNC_OPCODES for command in commands) and not any(call.urgent for call in calls):
             data = REGULAR_LAZY + data
         else:
             data = REGULAR_URGENT + data
@@ -240,7 +240,7 @@ class GroupCommit:
         size = 64  # an allowance for the entry's own fields
         while self.waiting and len(calls) < ENTRY_CALLS_MAX:
             call = self.waiting[0]
-            if calls and (size + call.size_bytes > ENTRY_BYTES_MAX or call.alone):
+            if calls and (size + call.size_bytes > ENTRY_BYTES_MAX or call.is_membership_change):
                 break
             self.waiting.popleft()
             if self.session is None and not call.opens_session:
@@ -250,7 +250,7 @@ class GroupCommit:
             if not call.ended:
                 calls.append(call)
                 size += call.size_bytes
-                if call.alone:
+                if call.is_membership_change:
                     break
         self.waiting.extendleft(reversed(deferred))
         return calls
@@ -298,7 +298,7 @@ class GroupCommit:
         A change that stayed pending would be resent, and could undo a later change.
         """
         for call in self.waiting:
-            if call.alone:  # a membership change
+            if call.is_membership_change:
                 _finish_change(call, members)
         for seq, entry in list(self.in_flight.items()):
             if entry.data.startswith(MEMBERSHIP):

@@ -136,7 +136,7 @@ class RaftThread:
         return self.replica.session
 
     @property
-    def certificate_ends(self) -> datetime | None:
+    def certificate_expiry(self) -> datetime | None:
         """The expiry time of this node's certificate, or `None` without TLS."""
         identity = self._links.identity
         return None if identity is None else identity.ends

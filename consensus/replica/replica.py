@@ -32,7 +32,7 @@ from typing import Any
 
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.errors import ConsensusError, DataDirectoryError, NoQuorum, Refused
-from quorate.consensus.ledger.commands import KNOWN_TO_ALL, Opcode
+from quorate.consensus.ledger.commands import BASELINE_OPCODE_MAX, Opcode
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.raft import messages
 from quorate.consensus.raft.environment import Environment
@@ -44,7 +44,7 @@ from quorate.consensus.replica.snapshot_job import SnapshotJob
 from quorate.consensus.replica.state_hashes import StateHashes
 from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.journal import SyncMode
-from quorate.consensus.storage.records import REJOIN
+from quorate.consensus.storage.records import REJOIN_ADVICE
 from quorate.consensus.storage.snapshots import Snapshot
 from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL
 from quorate.consensus.transport.links import Links
@@ -104,8 +104,7 @@ class Replica:
 
     def add(self, call: Call) -> None:
         """Queue a call, or fail it if a member may not support its command."""
-        # `KNOWN_TO_ALL` is the highest opcode of version 0.1.
-        error = None if call.opcode <= KNOWN_TO_ALL else self._unsupported_error(call.opcode)
+        error = None if call.opcode <= BASELINE_OPCODE_MAX else self._unsupported_error(call.opcode)
         if error is None:
             self.calls.add(call)
         else:
@@ -113,7 +112,7 @@ class Replica:
 
     def awaits_versions(self, call: Call) -> bool:
         """Return whether `add` would fail the call only because a member has not reported its version yet."""
-        return call.opcode > KNOWN_TO_ALL and isinstance(self._unsupported_error(call.opcode), NoQuorum)
+        return call.opcode > BASELINE_OPCODE_MAX and isinstance(self._unsupported_error(call.opcode), NoQuorum)
 
     def repeat(self, call_id: str, call: Call) -> None:
         """Resend the entry of the earlier call `call_id`, whose outcome is unknown. `call` receives the answer."""
@@ -158,7 +157,7 @@ class Replica:
             if applied.proposer == self.calls.proposer:
                 self.calls.answered(applied.seq, applied.answers, self._clock())
             if kind == MEMBERSHIP:
-                self.calls.end_membership_changes(self.ledger.members.nodes, self._clock())
+                self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
         self.hashes.applied(index, self.ledger.hash)
 
     def install(self, snapshot: Snapshot) -> None:
@@ -167,18 +166,18 @@ class Replica:
         for seq, answers in self.ledger.stored_answers(self.calls.proposer).items():
             self.calls.answered(seq, answers, self._clock())
         # The snapshot may include membership changes.
-        self.calls.end_membership_changes(self.ledger.members.nodes, self._clock())
+        self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
 
     def proposes_soon(self) -> bool:
         """Return whether this node has calls that are queued or in flight."""
         return bool(self.calls.waiting or self.calls.in_flight)
 
-    def knows(self, proposer: int, seq: int) -> bool:
+    def is_duplicate(self, proposer: int, seq: int) -> bool:
         """Return whether an entry has already been applied, or is too old to be applied.
 
         An entry is identified by `proposer`, the random ID of the process that proposed it, and its sequence number.
         """
-        return self.ledger.knows(proposer, seq)
+        return self.ledger.is_duplicate(proposer, seq)
 
     def ping(self, peer: str, message: dict[str, Any]) -> None:
         """Handle a received ping or pong: record and answer a ping, or measure the round trip from a pong."""
@@ -188,7 +187,7 @@ class Replica:
             return
         self.peer_status[peer] = (now, message["status"])
         opcode = message.get("opcode")
-        self.peer_opcodes[peer] = opcode if type(opcode) is int else KNOWN_TO_ALL
+        self.peer_opcodes[peer] = opcode if type(opcode) is int else BASELINE_OPCODE_MAX
         for index, state_hash in messages.hashes_of(message):
             self.hashes.record(peer, index, state_hash)
         if type(leader := message.get("leader")) is str and leader:
@@ -219,7 +218,7 @@ class Replica:
         except (ValueError, TypeError, KeyError, IndexError) as error:
             raise DataDirectoryError(
                 f"the snapshot at entry {snapshot.head.index} of {self.node} was written by a version that this "
-                f"program cannot read ({error}): run the version that wrote it, or {REJOIN}"
+                f"program cannot read ({error}): run the version that wrote it, or {REJOIN_ADVICE}"
             ) from error
         self._exclude_old_peers()
 

@@ -5,7 +5,7 @@ with the term and vote), and a *reserve* file that is deleted to free space on a
 
 The file `identity` is written last during the first start. Once it exists, the vote slots and the journal must exist
 too. If one is missing, the node refuses to start instead of recreating it, and the error ends with the advice in
-`REJOIN`. `identity` also stores the founding members, the sync mode, and the machine's boot ID at the last start.
+`REJOIN_ADVICE`. `identity` also stores the founding members, the sync mode, and the machine's boot ID at the last start.
 
 A node may lack data that it once acknowledged in two cases: its directory is new and may replace a lost one, or it uses
 `--sync interval` and the boot ID has changed, so a power failure may have lost unflushed entries. Until it has caught
@@ -25,7 +25,7 @@ from quorate.consensus.storage.disk import DirectoryDisk, Disk, DiskFull, is_ful
 from quorate.consensus.storage.journal import SEGMENT_BYTES_MAX, Journal, SyncMode
 from quorate.consensus.storage.records import (
     FORMAT_VERSION,
-    REJOIN,
+    REJOIN_ADVICE,
     Damaged,
     FileKind,
     decode_body,
@@ -157,7 +157,7 @@ def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str,
             disk.remove(name)
     elif existing:
         raise DataDirectoryError(
-            f"the identity file is missing although {min(existing)} exists: restore it, or {REJOIN}"
+            f"the identity file is missing although {min(existing)} exists: restore it, or {REJOIN_ADVICE}"
         )
     else:
         disk.create(FIRST_START_NAME).close()
@@ -205,7 +205,7 @@ def _read_identity(disk: Disk, cluster: str, node: str) -> _Identity:
         founders, sync, boot_id, must_catch_up = decode_body(data, header.size_bytes)
     except Damaged as damage:
         raise DataDirectoryError(
-            f"{IDENTITY_NAME} is damaged at byte {damage.offset} ({damage}): restore it, or {REJOIN}"
+            f"{IDENTITY_NAME} is damaged at byte {damage.offset} ({damage}): restore it, or {REJOIN_ADVICE}"
         ) from damage
     return _Identity(founders=tuple(founders), sync=SyncMode(sync), boot_id=boot_id, must_catch_up=bool(must_catch_up))
 
@@ -214,7 +214,7 @@ def _refuse_old_layout(names: set[str]) -> None:
     if names & {"journal", "vote"}:
         raise DataDirectoryError(
             f"the data directory has format 1, but this version reads format {FORMAT_VERSION}: stop all nodes and "
-            f"start them with new directories, or, if the other nodes already use the new format, {REJOIN}"
+            f"start them with new directories, or, if the other nodes already use the new format, {REJOIN_ADVICE}"
         )
 
 
@@ -222,9 +222,9 @@ def _refuse_missing(disk: Disk) -> None:
     names = disk.names()
     for name in SLOT_NAMES:
         if name not in names:
-            raise DataDirectoryError(f"{name} is missing: restore it, or {REJOIN}")
+            raise DataDirectoryError(f"{name} is missing: restore it, or {REJOIN_ADVICE}")
     if not any(is_segment(name) for name in names):
-        raise DataDirectoryError(f"the journal is missing: restore its segments, or {REJOIN}")
+        raise DataDirectoryError(f"the journal is missing: restore its segments, or {REJOIN_ADVICE}")
 
 
 def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
@@ -232,7 +232,9 @@ def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
     newest = snapshots.newest()
     if len(journal) == 0:
         if newest is None and not journal.is_blank:
-            raise DataDirectoryError(f"the journal was emptied for a snapshot that is missing: restore it, or {REJOIN}")
+            raise DataDirectoryError(
+                f"the journal was emptied for a snapshot that is missing: restore it, or {REJOIN_ADVICE}"
+            )
         return
     _, first, _ = journal[0]
     snapshot_index = 0 if newest is None else newest.head.index
@@ -240,5 +242,5 @@ def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
         details = " ".join(snapshots.damaged) or "A snapshot is missing."
         raise DataDirectoryError(
             f"the journal begins at entry {first}, but the snapshots reach only to entry {snapshot_index}. "
-            f"{details} Restore the snapshot, or {REJOIN}"
+            f"{details} Restore the snapshot, or {REJOIN_ADVICE}"
         )

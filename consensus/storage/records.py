@@ -36,7 +36,7 @@ from quorate.consensus.errors import DataDirectoryError
 FORMAT_VERSION = 2  # format 1 had the two files `journal` and `vote`, without headers
 RECORD_BYTES_MAX = 1 << 24  # entries are below 64 KiB, so a length above this is corrupt
 # The advice in error messages about a damaged directory. The ledger is the state that Raft replicates.
-REJOIN = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
+REJOIN_ADVICE = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
 
 LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
 
@@ -105,7 +105,7 @@ def read_header(data: bytes, kind: FileKind, *, name: str, cluster: str | None, 
     if version > FORMAT_VERSION:
         raise DataDirectoryError(
             f"{name} has format {version}, but this version supports formats up to {FORMAT_VERSION}: run the newer "
-            f"version, or {REJOIN}"
+            f"version, or {REJOIN_ADVICE}"
         )
     unpacker = msgpack.Unpacker()
     unpacker.feed(data[_HEADER.size : end])
@@ -193,11 +193,11 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
         elif kind != KIND_SEAL:
             raise Damaged(offset, f"its record has the unknown kind {kind}")
         offset = next_record
-    proof = _find_proof(data, offset, seed) if offset < size else None
+    proof = _find_later_batch(data, offset, seed) if offset < size else None
     return Scan(good_bytes=offset, last_index=last_index, sealed=kind == KIND_SEAL, proof=proof)
 
 
-def _find_proof(data: bytes, invalid_at: int, seed: int) -> int | None:
+def _find_later_batch(data: bytes, invalid_at: int, seed: int) -> int | None:
     """Return the offset of a valid record whose batch started after offset `invalid_at`, if there is one."""
     view = memoryview(data)
     found = data.find(_MARKER, invalid_at)

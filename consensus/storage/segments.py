@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.disk import Disk, DiskFile
 from quorate.consensus.storage.records import (
-    REJOIN,
+    REJOIN_ADVICE,
     Damaged,
     FileKind,
     Header,
@@ -95,10 +95,10 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Rec
     _remove_unfinished(disk, names, expected, cluster, node, repairs)
     for number in range(expected.first_segment, expected.last_segment + 1):
         if number not in names:
-            raise DataDirectoryError(f"segment {number} of the journal is missing: restore it, or {REJOIN}")
+            raise DataDirectoryError(f"segment {number} of the journal is missing: restore it, or {REJOIN_ADVICE}")
     if max(names) > expected.last_segment:
         raise DataDirectoryError(
-            f"{names[max(names)]} is newer than the vote files, which must have been replaced by old copies: {REJOIN}"
+            f"{names[max(names)]} is newer than the vote files, which must have been replaced by old copies: {REJOIN_ADVICE}"
         )
     segments, entries = [], list[LogEntry]()
     for number in sorted(names):
@@ -128,7 +128,7 @@ def _names(disk: Disk) -> dict[int, str]:
             number = int(match[1])
             if number in names:
                 raise DataDirectoryError(
-                    f"{names[number]} and {name} have the same number, so one of them does not belong here: {REJOIN}"
+                    f"{names[number]} and {name} have the same number, so one of them does not belong here: {REJOIN_ADVICE}"
                 )
             names[number] = name
     return names
@@ -160,7 +160,7 @@ def _read_segment(
     try:
         header = read_header(data, FileKind.SEGMENT, name=name, cluster=cluster, node=node)
         if header.extra[0] != number:  # `extra` is (number, first index)
-            raise DataDirectoryError(f"{name} is segment {header.extra[0]} under a wrong name: {REJOIN}")
+            raise DataDirectoryError(f"{name} is segment {header.extra[0]} under a wrong name: {REJOIN_ADVICE}")
         result = scan(data, header, entries)
     except Damaged as damage:
         raise _damage(name, damage.offset, str(damage)) from damage
@@ -180,7 +180,7 @@ def _truncate_torn_write(disk: Disk, name: str, good_bytes: int, size: int, repa
 
 
 def _damage(name: str, offset: int, why: str) -> DataDirectoryError:
-    return DataDirectoryError(f"{name} is damaged at byte {offset} ({why}): {REJOIN}")
+    return DataDirectoryError(f"{name} is damaged at byte {offset} ({why}): {REJOIN_ADVICE}")
 
 
 def droppable(segments: list[Segment], index: int) -> Iterator[Segment]:

@@ -29,7 +29,7 @@ from crc32c import crc32c
 
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.disk import Disk, is_full
-from quorate.consensus.storage.records import REJOIN, Damaged, FileKind, LogEntry, encode_header, read_header
+from quorate.consensus.storage.records import REJOIN_ADVICE, Damaged, FileKind, LogEntry, encode_header, read_header
 from quorate.consensus.storage.temporary_file import TemporaryFile
 
 KEPT = 2  # the older snapshot is the fallback if the newest is corrupt
@@ -100,7 +100,7 @@ class SnapshotStore:
                     self._corrupt.add(name)
                     self.damaged.append(f"{name} is damaged at byte {damage.offset} ({damage}).")
             if self._corrupt:
-                raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other snapshot: {REJOIN}")
+                raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other snapshot: {REJOIN_ADVICE}")
             return None
 
     def older_index(self) -> int | None:

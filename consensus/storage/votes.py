@@ -23,7 +23,7 @@ from dataclasses import dataclass, replace
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.disk import Disk, DiskFile
 from quorate.consensus.storage.records import (
-    REJOIN,
+    REJOIN_ADVICE,
     Damaged,
     FileKind,
     decode_body,
@@ -73,7 +73,7 @@ class VoteSlots:
             except Damaged as damage:
                 self.repairs.append(f"{name} was damaged ({damage}) and was rewritten from the other slot")
         if not intact:
-            raise DataDirectoryError(f"{SLOT_NAMES[0]} and {SLOT_NAMES[1]} are both damaged: {REJOIN}")
+            raise DataDirectoryError(f"{SLOT_NAMES[0]} and {SLOT_NAMES[1]} are both damaged: {REJOIN_ADVICE}")
         self._counter, self.vote, newest = max(intact, key=lambda slot: slot[0])
         self.vote = _with_end_mark(self.vote, disk.read(SLOT_NAMES[0], _END_MARK_OFFSET, SLOT_BYTES))
         self._files: list[DiskFile] = [disk.open(name) for name in SLOT_NAMES]

@@ -108,7 +108,7 @@ def certificate_end(files: TlsFiles, node: str) -> datetime:
     return load_certificate(files.certificate, f"the certificate of node {node}").not_valid_after_utc
 
 
-def tls_trouble(error: ssl.SSLError, who: str) -> str:
+def describe_tls_error(error: ssl.SSLError, who: str) -> str:
     """Describe an OpenSSL error in one sentence."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the certificate of {who} is not accepted: {error.verify_message}"

@@ -71,7 +71,7 @@ class Dialer:
         self.open: dict[str, Connection] = {}  # the attempt in progress for each peer
 
     def dial(self, peer: str, now: float) -> None:
-        """Dial `peer` from now on whenever there is no link to it. `begin_due` makes the attempts."""
+        """Dial `peer` from now on whenever there is no link to it. `start_due_attempts` makes the attempts."""
         if peer != self._own and peer not in self._timers:
             self._timers[peer] = RedialTimer.of(self._own, peer, now)
 
@@ -99,7 +99,7 @@ class Dialer:
         if self.open.get(connection.peer) is connection:
             del self.open[connection.peer]
 
-    def begin_due(self, busy: Container[str], now: float) -> None:
+    def start_due_attempts(self, busy: Container[str], now: float) -> None:
         """Dial the peers that are due, except those with an attempt in progress and those in `busy`.
 
         `busy` has the peers that already have a link, or an incoming connection that is about to become one.

@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 
-from quorate.consensus.transport.certificates import tls_trouble
+from quorate.consensus.transport.certificates import describe_tls_error
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.dialer import Dialer
 from quorate.consensus.transport.frames import FrameError, FrameReader, FrameTooLong, FrameWriter
@@ -138,7 +138,7 @@ class LinkSetup:
         pending = [*self._unidentified, *self.dialer.open.values()]
         for connection in [other for other in pending if now >= other.deadline]:
             self._time_out(connection)
-        self.dialer.begin_due({*self._links, *self._welcomed}, now)
+        self.dialer.start_due_attempts({*self._links, *self._welcomed}, now)
 
     def serve(self, connection: Connection, mask: int, now: float) -> bool:
         """Handle a ready socket. Return true if the connection has become a link, which the caller then owns."""
@@ -289,7 +289,7 @@ class LinkSetup:
 
     def _on_socket_error(self, connection: Connection, error: OSError) -> None:
         if isinstance(error, ssl.SSLError):
-            self.log_problem(connection.who, Reason.CERTIFICATE, tls_trouble(error, connection.who))
+            self.log_problem(connection.who, Reason.CERTIFICATE, describe_tls_error(error, connection.who))
             self._abandon(connection, detail="")
         else:
             self._abandon(connection, error.strerror or str(error))

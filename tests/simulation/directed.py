@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.consensus import operations
-from quorate.consensus.ledger.commands import KNOWN_TO_ALL, Entry, Opcode, encode_entry
+from quorate.consensus.ledger.commands import BASELINE_OPCODE_MAX, Entry, Opcode, encode_entry
 from quorate.consensus.replica.group_commit import REGULAR_URGENT
 from quorate.consensus.replica.replica import PING_EVERY_S
 from quorate.consensus.replica.state_hashes import CHECKPOINT_ENTRIES
@@ -402,7 +402,7 @@ def d6_a_new_command_waits_for_the_last_old_node(scenario: Scenario) -> None:
     """D6: a unique value is freed while one of three nodes still runs version 0.1, which is then upgraded."""
     leader = scenario.leader()
     old = scenario.others(leader)[0]
-    old.replica.newest_opcode = KNOWN_TO_ALL
+    old.replica.newest_opcode = BASELINE_OPCODE_MAX
     del old.ledger._by_opcode[Opcode.UNBIND]
     scenario.advance(2 * PING_EVERY_S)
     call = scenario.cluster.workload.call

@@ -14,7 +14,7 @@ import sys
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.engine.members.votes import Votes
+from quorate.cluster.engine.members.votes import VoterReplacement
 from quorate.consensus import operations
 from tests.simulation.checkers.calls import CallRecord
 from tests.simulation.checkers.raft import Violation
@@ -53,7 +53,7 @@ class VoteMover:
     """Replaces unreachable voters, as `cluster/node/members/vote_keeper.py` does on a real leader."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster, self._votes, self._is_changing = cluster, Votes(AWAY_S), False
+        self._cluster, self._votes, self._is_changing = cluster, VoterReplacement(AWAY_S), False
         self._poll()
 
     def _poll(self) -> None:

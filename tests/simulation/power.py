@@ -167,7 +167,7 @@ def _compare(how: str, at_failure: StateAtFailure, second: Cluster) -> int:
 def _apply_mutant(mutant: str) -> None:
     """Apply a mutant for the rest of this process."""
     if mutant == "claims-are-lazy":
-        group_commit.LAZY = group_commit.LAZY | {Opcode.CLAIM}
+        group_commit.LAZY_SYNC_OPCODES = group_commit.LAZY_SYNC_OPCODES | {Opcode.CLAIM}
     else:
         node_module.open_storage = partial(_open_ignoring_boot_id, node_module.__dict__["open_storage"])  # type: ignore[attr-defined]
 

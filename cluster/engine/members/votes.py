@@ -22,7 +22,7 @@ class Change(NamedTuple):
     remove: str = ""
 
 
-class Votes:
+class VoterReplacement:
     """Replaces voters that have been absent for `after_s`.
 
     An odd-sized group adds a voter and an even-sized group removes one, so a new leader continues a replacement that

@@ -1,6 +1,6 @@
 """On the Raft leader, replaces long-absent voters with non-voting nodes.
 
-`Votes` decides each change, and `KeyService`, this node's member of the Raft group, carries it out.
+`VoterReplacement` decides each change, and `KeyService`, this node's member of the Raft group, carries it out.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import time
 
-from quorate.cluster.engine.members.votes import Votes
+from quorate.cluster.engine.members.votes import VoterReplacement
 from quorate.consensus import ConsensusError, KeyService
 
 CHANGE_S = 3.0  # short, because a non-voting node already has all the replicated state
@@ -20,14 +20,14 @@ class VoteKeeper:
     """Replaces a voter that has been absent for `after_s` seconds. 0 disables this."""
 
     def __init__(self, keys: KeyService, after_s: float) -> None:
-        self._keys, self._after_s, self._votes = keys, after_s, Votes(after_s)
+        self._keys, self._after_s, self._votes = keys, after_s, VoterReplacement(after_s)
 
     def update(self) -> None:
         """Make the next membership change, if one is due. Call this about once a second."""
         if not self._after_s:
             return
         if not self._keys.statistics().is_leader:
-            self._votes = Votes(self._after_s)
+            self._votes = VoterReplacement(self._after_s)
             return
         members = self._keys.members()
         others = set(self._keys.nodes()) - set(members)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from quorate.consensus.raft.membership import MEMBERSHIP, group_change
+from quorate.consensus.raft.membership import MEMBERSHIP, decode_membership_change
 
 if TYPE_CHECKING:
     from tests.simulation.machines.node import SimNode
@@ -390,7 +390,7 @@ def _compare_logs(journal: Any, observed: Observed, first: int, end: int) -> tup
     before_added = journal[start - first - 1][2] if start > first else None
     for command, index, term in added:
         terms[index] = term
-        if command[:1] == MEMBERSHIP and (change := group_change(command)) is not None:
+        if command[:1] == MEMBERSHIP and (change := decode_membership_change(command)) is not None:
             observed.groups.append((index, change.before, change.after))
     if len(terms) > 2 * (end - first) + 4000:
         for index in [known for known in terms if known < first - 1000]:

@@ -91,14 +91,14 @@ def no_sync_of_snapshots() -> None:
 def dump_drops_the_log() -> None:
     """Use pysyncobj's startup rule: discard a log that does not start with the snapshot's last two entries."""
 
-    def align(journal: Any, start: Any) -> None:
+    def reconcile_journal(journal: Any, start: Any) -> None:
         if start is not None and (len(journal) < 2 or journal[0] != start.head.before or journal[1] != start.head.last):
             journal.clear()
             journal.add(*start.head.before)
             journal.add(*start.head.last)
             journal.sync()
 
-    binding.align = align  # type: ignore[assignment]
+    binding.reconcile_journal = reconcile_journal  # type: ignore[assignment]
 
 
 def log_reaches_back_to_the_newer_snapshot_only() -> None:
@@ -134,14 +134,14 @@ def stored_commit_index() -> None:
     def stored(self: Any) -> int:
         return getattr(self._disk, "commit_index", 1)
 
-    take = MessageHandlers._take
+    take = MessageHandlers._apply_append
 
     def take_and_store(self: Any, accept: Any) -> None:
         take(self, accept)
         self._log.journal.setRaftCommitIndex(accept.commit_index)
 
     Journal.setRaftCommitIndex, Journal.getRaftCommitIndex = store, stored  # type: ignore[method-assign]
-    MessageHandlers._take = take_and_store  # type: ignore[method-assign]
+    MessageHandlers._apply_append = take_and_store  # type: ignore[method-assign]
 
 
 def no_checksums() -> None:

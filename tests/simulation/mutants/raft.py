@@ -30,7 +30,7 @@ def cut_without_conflict() -> None:
         result = check_append(log, **request)
         if isinstance(result, Accept) and request["prev_index"] >= log[0][1] and request["prev_index"] < log[-1][1]:
             return Accept(
-                cut_from=request["prev_index"] + 1,
+                truncate_from=request["prev_index"] + 1,
                 entries=request["entries"],
                 next_index=request["prev_index"] + len(request["entries"]) + 1,
                 commit_index=min(result.commit_index, request["prev_index"] + len(request["entries"])),
@@ -92,8 +92,8 @@ def changes_of_lagging_proposers() -> None:
 
 def group_counts_when_applied() -> None:
     """At startup, take the membership from the snapshot and ignore later changes in the log."""
-    read = binding.group_log
-    binding.group_log = lambda journal, founders, start: read([], founders, start)  # type: ignore[assignment,arg-type]
+    read = binding.load_membership_history
+    binding.load_membership_history = lambda journal, founders, start: read([], founders, start)  # type: ignore[assignment,arg-type]
 
 
 def one_entry_back_a_round() -> None:
@@ -123,7 +123,7 @@ def votes_not_voters() -> None:
 
 def stale_leaders_are_not_notified() -> None:
     """Behave like pysyncobj: ignore older terms silently, and step down only after 30 s without a quorum."""
-    follows = MessageHandlers._follows
+    follows = MessageHandlers._accept_leader
 
     def silent(self: Any, peer: str, term: int) -> bool:
         return term >= self._library.term and follows(self, peer, term)
@@ -140,7 +140,7 @@ def stale_leaders_are_not_notified() -> None:
         init(self, *args, **kwargs)
         self.library.node.conf.leaderFallbackTimeout = 30.0
 
-    MessageHandlers._follows, MessageHandlers.handle = silent, drop_newer_terms  # type: ignore[method-assign]
+    MessageHandlers._accept_leader, MessageHandlers.handle = silent, drop_newer_terms  # type: ignore[method-assign]
     RaftNode.__init__ = patient  # type: ignore[method-assign]
 
 

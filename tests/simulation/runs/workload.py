@@ -173,7 +173,7 @@ class Workload:
             deadline=record.deadline,
             size_bytes=operation.size_bytes,
             needs_session=operation.needs_session,
-            alone=operation.alone,
+            is_membership_change=operation.is_membership_change,
             opcode=operation.opcode,
         )
         record.details["then"] = then

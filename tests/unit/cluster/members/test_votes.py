@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.members.votes import Change, Votes, refuse_promotion
+from quorate.cluster.engine.members.votes import Change, VoterReplacement, refuse_promotion
 
 pytestmark = pytest.mark.unit
 
 
 def test_another_node_comes_before_the_lost_one_goes() -> None:
-    votes = Votes(10.0)
+    votes = VoterReplacement(10.0)
     assert votes.next("abc", "b", "ed", 0.0) is None
     assert votes.next("abc", "b", "ed", 9.0) is None
     assert votes.next("abc", "b", "ed", 10.0) == Change(add="d")
@@ -19,7 +19,7 @@ def test_another_node_comes_before_the_lost_one_goes() -> None:
 
 
 def test_who_came_back_in_time_keeps_its_vote() -> None:
-    votes = Votes(10.0)
+    votes = VoterReplacement(10.0)
     votes.next("abc", "b", "d", 0.0)
     votes.next("abc", "", "d", 5.0)
     assert votes.next("abc", "b", "d", 12.0) is None
@@ -27,7 +27,7 @@ def test_who_came_back_in_time_keeps_its_vote() -> None:
 
 @pytest.mark.parametrize(("members", "away", "others"), [("abc", "bc", "d"), ("ab", "b", "d"), ("abc", "b", "")])
 def test_nothing_is_changed_where_it_would_not_help(members: str, away: str, others: str) -> None:
-    votes = Votes(1.0)
+    votes = VoterReplacement(1.0)
     votes.next(members, away, others, 0.0)
     assert votes.next(members, away, others, 9.0) is None
 

@@ -133,7 +133,7 @@ def test_an_operation_keeps_what_it_needs_through_the_call() -> None:
     sent = Sent()
     sent._calls.start(operations.change_group("ab", "abc"), 1.0)
     sent.claim_future([(1, 0)])
-    assert [(call.alone, call.needs_session) for call, _ in sent.calls] == [(True, False), (False, True)]
+    assert [(call.is_membership_change, call.needs_session) for call, _ in sent.calls] == [(True, False), (False, True)]
 
 
 def test_a_stalled_thread_ends_the_wait_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,10 +18,10 @@ from quorate.consensus.ledger.commands import (
     Entry,
     NewerEntry,
     Opcode,
-    decode_runs,
+    decode_ranges,
     encode_entry,
     encode_pairs,
-    encode_runs,
+    encode_ranges,
 )
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.refusals import RefusalCode
@@ -73,11 +73,11 @@ def test_a_repeat_that_arrives_after_its_answer_was_seen_changes_nothing() -> No
 def test_an_entry_is_known_once_it_was_applied_or_settled() -> None:
     machine, _ = opened()
     apply(machine, 5, [Opcode.BARRIER])
-    assert machine.knows(1, 5)
-    assert not machine.knows(1, 6)
+    assert machine.is_duplicate(1, 5)
+    assert not machine.is_duplicate(1, 6)
     apply(machine, 6, [Opcode.BARRIER], below=6)
-    assert machine.knows(1, 5)
-    assert not machine.knows(2, 5)
+    assert machine.is_duplicate(1, 5)
+    assert not machine.is_duplicate(2, 5)
 
 
 def test_a_new_life_of_a_node_closes_the_old_session_and_ignores_its_late_entries() -> None:
@@ -217,7 +217,7 @@ def test_the_hash_covers_term_bytes_and_answers() -> None:
 def test_a_loaded_snapshot_equals_the_machine_that_wrote_it() -> None:
     machine, session = opened()
     first = apply(machine, 2, [Opcode.RESERVE, session, 1000])
-    apply(machine, 3, [Opcode.EXECUTE, session, "dead", encode_runs(range(first, first + 500))])
+    apply(machine, 3, [Opcode.EXECUTE, session, "dead", encode_ranges(range(first, first + 500))])
     apply(machine, 4, [Opcode.CLAIM, session, [first + 600, 0, 1, 0]])
     apply(machine, 5, [Opcode.DOUBT, session, "no answer", [first + 600, 1]])
     apply(machine, 6, [Opcode.BIND, "order:42", first + 700, 10**12])
@@ -225,10 +225,10 @@ def test_a_loaded_snapshot_equals_the_machine_that_wrote_it() -> None:
     twin = loaded(machine)
     for each in (machine, twin):
         assert apply(each, 2, [Opcode.RESERVE, session, 1000]) == first  # answers are in the snapshot
-        apply(each, 8, [Opcode.EXECUTE, session, "done", encode_runs([first + 700])])
+        apply(each, 8, [Opcode.EXECUTE, session, "done", encode_ranges([first + 700])])
     assert twin.hash == machine.hash
     assert list(twin.freeze()) == list(machine.freeze())
-    assert twin.members.nodes == ("a", "b")
+    assert twin.members.voters == ("a", "b")
     assert twin.claims.in_doubt() == {first + 600: Doubt("no answer", 0)}
 
 
@@ -239,7 +239,7 @@ def test_a_snapshot_written_by_another_thread_is_the_state_of_its_moment_whateve
 
     def change(seq: int) -> None:
         keys = sorted(rng.sample(range(1, 1 << 31), 50))
-        apply(machine, seq, [Opcode.EXECUTE, session, "dead", encode_runs(keys)], below=seq)
+        apply(machine, seq, [Opcode.EXECUTE, session, "dead", encode_ranges(keys)], below=seq)
         apply(machine, seq + 1, [Opcode.CLAIM, session, encode_pairs((key + 1, 0) for key in keys)])
         apply(machine, seq + 2, [Opcode.BIND, f"value {seq}", keys[0], 1])
 
@@ -370,4 +370,4 @@ def test_a_foreign_table_cannot_take_a_name_or_an_opcode_of_the_ledger(name: str
 
 def test_runs_keep_every_key() -> None:
     keys = [1, 2, 3, 9, 11, 12, 2**40]
-    assert [key for run in decode_runs(encode_runs(keys)) for key in run] == keys
+    assert [key for run in decode_ranges(encode_ranges(keys)) for key in run] == keys

@@ -14,16 +14,16 @@ pytestmark = pytest.mark.unit
 def test_members_are_unknown_until_the_first_change_and_then_what_the_last_said() -> None:
     ledger = Driver()
     ledger.open("a")
-    assert ledger.machine.members.nodes == ()
+    assert ledger.machine.members.voters == ()
     assert ledger.do(operations.change_group(["b", "a"], ["c", "b", "a"])) == ("a", "b", "c")
     assert ledger.do(operations.change_group("abc", "ac")) == ("a", "c")
-    assert ledger.machine.members.nodes == ("a", "c")
+    assert ledger.machine.members.voters == ("a", "c")
     ledger.reload()
-    assert ledger.twin.members.nodes == ("a", "c")
+    assert ledger.twin.members.voters == ("a", "c")
 
 
 def test_a_change_of_the_group_is_alone_in_its_entry() -> None:
-    assert operations.change_group("ab", "abc").alone
+    assert operations.change_group("ab", "abc").is_membership_change
 
 
 def test_a_group_has_a_size() -> None:

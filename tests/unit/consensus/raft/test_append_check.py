@@ -20,7 +20,7 @@ def log(*terms: int, first: int = 1) -> list[LogEntry]:
 def test_a_delayed_append_that_matches_shortens_nothing() -> None:
     own = log(1, 1, 1, 1, 1)
     verdict = check_append(own, prev_index=1, prev_term=1, entries=own[1:3], leader_commit=3, commit_index=2)
-    assert verdict == Accept(cut_from=None, entries=[], next_index=4, commit_index=3)
+    assert verdict == Accept(truncate_from=None, entries=[], next_index=4, commit_index=3)
 
 
 def test_the_commit_index_follows_what_matched_and_not_the_end_of_the_log() -> None:
@@ -32,7 +32,7 @@ def test_the_commit_index_follows_what_matched_and_not_the_end_of_the_log() -> N
 def test_a_cut_begins_at_the_first_entry_of_another_term() -> None:
     new = log(1, 2, 2, first=3)
     verdict = check_append(log(1, 1, 1, 1, 1), prev_index=2, prev_term=1, entries=new, leader_commit=2, commit_index=2)
-    assert verdict == Accept(cut_from=4, entries=new[1:], next_index=6, commit_index=2)
+    assert verdict == Accept(truncate_from=4, entries=new[1:], next_index=6, commit_index=2)
 
 
 def test_a_cut_of_a_committed_entry_is_a_divergence() -> None:
@@ -64,7 +64,7 @@ def test_entries_before_what_is_in_memory_are_committed_and_count_as_matched() -
     verdict = check_append(
         own, prev_index=3, prev_term=1, entries=log(1, 1, 1, first=4), leader_commit=20, commit_index=11
     )
-    assert verdict == Accept(cut_from=None, entries=[], next_index=12, commit_index=11)
+    assert verdict == Accept(truncate_from=None, entries=[], next_index=12, commit_index=11)
 
 
 @given(st.integers(0, 2**32))
@@ -89,8 +89,8 @@ def test_a_follower_that_obeys_ends_with_the_leaders_log_and_never_loses_a_commi
             commit_index=commit,
         )
         if isinstance(verdict, Accept):
-            if verdict.cut_from is not None:
-                del own[verdict.cut_from - own[0][1] :]
+            if verdict.truncate_from is not None:
+                del own[verdict.truncate_from - own[0][1] :]
             own += verdict.entries
             assert commit <= verdict.commit_index <= len(own)
             commit = verdict.commit_index

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.raft.messages import FIELDS, entries_of, fault, hashes_of
+from quorate.consensus.raft.messages import FIELDS, entries_of, hashes_of, validation_error
 
 pytestmark = pytest.mark.unit
 EXAMPLES: dict[type, Any] = {int: 7, bool: True, bytes: b"x", list: [], float: 1.5}
@@ -20,25 +20,25 @@ RUBBISH = st.one_of(st.none(), st.booleans(), st.integers(), st.floats(), st.tex
 
 @pytest.mark.parametrize("kind", FIELDS)
 def test_every_kind_of_message_is_accepted_whole_and_refused_without_any_of_its_fields(kind: str) -> None:
-    assert fault(GOOD[kind]) is None
+    assert validation_error(GOOD[kind]) is None
     for name in FIELDS[kind]:
         less = {key: value for key, value in GOOD[kind].items() if key != name}
-        assert name in str(fault(less))
+        assert name in str(validation_error(less))
 
 
 @given(st.sampled_from(sorted(FIELDS)), st.data())
 def test_a_field_of_another_kind_is_refused(kind: str, data: st.DataObject) -> None:
     name = data.draw(st.sampled_from(sorted(FIELDS[kind])))
     value = data.draw(RUBBISH)
-    told = fault({**GOOD[kind], name: value})
+    told = validation_error({**GOOD[kind], name: value})
     in_range = type(value) is not int or 0 <= value < 1 << 63
     assert (told is None) == (type(value) is FIELDS[kind][name] and in_range)
 
 
 @given(RUBBISH)
 def test_what_is_no_message_is_refused(rubbish: Any) -> None:
-    assert fault(rubbish) is not None
-    assert fault({"type": rubbish}) is not None
+    assert validation_error(rubbish) is not None
+    assert validation_error({"type": rubbish}) is not None
 
 
 def test_entries_must_follow_one_another_in_terms_that_the_leader_can_have() -> None:

@@ -57,10 +57,10 @@ class Leader:
         writer.write_section("x", bytes(size_bytes))
         writer.finish()
 
-    def send(self, *, beat: bool = False, now: float = 0.0) -> list[dict[str, Any]]:
+    def send(self, *, heartbeat: bool = False, now: float = 0.0) -> list[dict[str, Any]]:
         self.sent.clear()
         self.replication.begin_round()
-        self.replication.send_to(B, term=5, commit_index=1, beat=beat, now=now)
+        self.replication.send_to(B, term=5, commit_index=1, heartbeat=heartbeat, now=now)
         return list(self.sent)
 
     def answer(self, to: dict[str, Any], next_index: int, *, success: bool = True, caught_up: bool = True) -> None:
@@ -101,7 +101,7 @@ def test_each_entry_is_sent_once_without_waiting_for_answers(tmp_path: Path) -> 
 
 def test_a_follower_that_lacks_entries_moves_the_leader_back_once_for_all_its_complaints(tmp_path: Path) -> None:
     leader = Leader(tmp_path)
-    beats = [leader.send(beat=True)[0] for _ in range(4)]
+    beats = [leader.send(heartbeat=True)[0] for _ in range(4)]
     for beat in beats:
         leader.answer(beat, 4, success=False)
     [again] = leader.send()
@@ -112,14 +112,14 @@ def test_a_follower_that_lacks_entries_moves_the_leader_back_once_for_all_its_co
 
 def test_going_back_stops_at_what_the_follower_has(tmp_path: Path) -> None:
     leader = Leader(tmp_path)
-    leader.answer(leader.send(beat=True)[0], 9)
-    leader.answer(leader.send(beat=True)[0], 2, success=False)
+    leader.answer(leader.send(heartbeat=True)[0], 9)
+    leader.answer(leader.send(heartbeat=True)[0], 2, success=False)
     assert indices(leader.send()[0]) == [9, 10]
 
 
 def test_an_answer_over_an_ended_link_counts_for_nothing(tmp_path: Path) -> None:
     leader = Leader(tmp_path)
-    [beat] = leader.send(beat=True)
+    [beat] = leader.send(heartbeat=True)
     leader.answer(beat, 11)
     assert leader.matched == 10
     leader.replication.link_changed(B)
@@ -131,7 +131,7 @@ def test_an_answer_over_an_ended_link_counts_for_nothing(tmp_path: Path) -> None
 def test_an_answer_that_claims_entries_which_were_never_sent_is_refused(tmp_path: Path) -> None:
     leader = Leader(tmp_path)
     with pytest.raises(ValueError, match="claims entry 39"):
-        leader.answer(leader.send(beat=True)[0], 40)
+        leader.answer(leader.send(heartbeat=True)[0], 40)
     assert leader.matched == 0
 
 
@@ -157,7 +157,7 @@ def test_a_message_that_could_not_be_sent_is_sent_again(tmp_path: Path) -> None:
 
 def test_without_entries_a_heartbeat_wants_an_answer_and_the_commit_index_alone_does_not(tmp_path: Path) -> None:
     leader = Leader(tmp_path)
-    assert [message["quiet"] for message in leader.send(beat=True) + leader.send(beat=False)] == [False, True]
+    assert [message["quiet"] for message in leader.send(heartbeat=True) + leader.send(heartbeat=False)] == [False, True]
 
 
 @contextmanager
@@ -174,7 +174,7 @@ def no_descriptor_free() -> Iterator[None]:
 def test_a_leader_that_can_open_no_file_sends_its_snapshot_when_it_can(tmp_path: Path) -> None:
     leader = Leader(tmp_path, first=100)
     leader.save_snapshot(size_bytes=3 << 20)
-    leader.answer(leader.send(beat=True)[0], 7, success=False)
+    leader.answer(leader.send(heartbeat=True)[0], 7, success=False)
     with no_descriptor_free():
         assert leader.send() == []
     chunks = leader.send()
@@ -183,7 +183,7 @@ def test_a_leader_that_can_open_no_file_sends_its_snapshot_when_it_can(tmp_path:
     ack = {"type": "snapshot_ack", "echo": chunks[-1]["number"], "index": 105, "offset": chunks[1]["offset"]}
     leader.replication.answered(B, ack, 0.0)
     with no_descriptor_free():
-        assert [len(message["data"]) for message in leader.send(beat=True)] == [0]
+        assert [len(message["data"]) for message in leader.send(heartbeat=True)] == [0]
     assert [message["offset"] for message in leader.send()] == [chunks[-1]["offset"] + len(chunks[-1]["data"])]
 
 
@@ -192,26 +192,26 @@ def test_a_follower_behind_the_memory_gets_the_snapshot_and_one_probe_a_heartbea
 ) -> None:
     leader = Leader(tmp_path, first=100)
     leader.save_snapshot(size_bytes=3 << 20)
-    leader.answer(leader.send(beat=True)[0], 7, success=False)
+    leader.answer(leader.send(heartbeat=True)[0], 7, success=False)
 
     chunks = leader.send()
     assert {message["type"] for message in chunks} == {"snapshot_chunk"}
     assert (chunks[0]["index"], chunks[0]["offset"]) == (105, 0)
     assert leader.send() == []
-    assert [len(message["data"]) for message in leader.send(beat=True)] == [0]
+    assert [len(message["data"]) for message in leader.send(heartbeat=True)] == [0]
 
     ack = {"type": "snapshot_ack", "echo": chunks[-1]["number"], "index": 105}
     leader.replication.answered(B, {**ack, "offset": chunks[1]["offset"]}, 0.0)
     assert len(leader.send()) == 1
-    leader.answer(leader.send(beat=True)[0], 106)
+    leader.answer(leader.send(heartbeat=True)[0], 106)
     assert (leader.matched, indices(leader.send()[0])) == (105, [106, 107, 108, 109])
 
 
 def test_a_stranger_that_votes_for_nobody_yet_is_not_told_ready_to_be_added(tmp_path: Path) -> None:
     leader = Leader(tmp_path)
-    leader.answer(leader.send(beat=True)[0], 11, caught_up=False)
+    leader.answer(leader.send(heartbeat=True)[0], 11, caught_up=False)
     assert leader.replication.missing_entries(B) is None
-    leader.answer(leader.send(beat=True)[0], 11)
+    leader.answer(leader.send(heartbeat=True)[0], 11)
     assert leader.replication.missing_entries(B) == 0
     leader.replication.link_changed(B)
     assert leader.replication.missing_entries(B) is None, "it may have come back with an empty directory"

@@ -58,7 +58,7 @@ class Ends:
             deadline=deadline,
             size_bytes=size_bytes,
             needs_session=needs_session,
-            alone=alone,
+            is_membership_change=alone,
             urgent=urgent,
             opens_session=opens_session,
         )
