@@ -37,7 +37,7 @@ from quorate.executor.task import Answer, CheckResult, Progress, Sample
 from quorate.executor.worker_process.call_here import call_here
 from quorate.executor.worker_process.calls import HandlerCall, InvalidCall, require_finished
 from quorate.executor.worker_process.check_call import check_as_handler
-from quorate.executor.worker_process.reporting.batch_outcomes import values_of
+from quorate.executor.worker_process.reporting.batch_outcomes import batch_results
 from quorate.executor.worker_process.reporting.meter import Meter
 from quorate.executor.worker_process.reporting.output import Capture, Output
 from quorate.executor.worker_process.reporting.task_log import TaskLog
@@ -125,7 +125,7 @@ def run(
         meter.close()
     try:
         if call.batch is not None:
-            [value] = values_of(call.handler, value, 1)
+            [value] = batch_results(call.handler, value, 1)
             if isinstance(value, BaseException):
                 raise value
         require_finished(call.handler, value)
@@ -203,7 +203,7 @@ def _registered(function: Callable[..., Any]) -> RegisteredHandler:
 def _capturing_output(capture: Capture) -> Iterator[None]:
     """Redirect `sys.stdout`, `sys.stderr` and log records to `capture`."""
     output = Output()
-    output.everywhere = capture  # applies to all threads
+    output.process_capture = capture  # applies to all threads
     log = TaskLog(output)
     output.install()
     logging.getLogger().addHandler(log)

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from quorate.executor.task import LogForm
-from quorate.executor.text.log_lines import lines_of
+from quorate.executor.text.log_lines import log_formatter
 
 LogOption = Annotated[
     LogForm, typer.Option("--log", envvar="QUORATE_LOG", help="Log format: text, or json for one object per line.")
@@ -17,5 +17,5 @@ LogOption = Annotated[
 
 def log_to_stderr(form: LogForm) -> None:
     handler = logging.StreamHandler()
-    handler.setFormatter(lines_of(form))
+    handler.setFormatter(log_formatter(form))
     logging.basicConfig(level=logging.INFO, handlers=[handler])

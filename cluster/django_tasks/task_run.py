@@ -19,7 +19,7 @@ from quorate.cluster.django_tasks.records import ARGUMENT_BYTES_MAX, Call, Run, 
 from quorate.cluster.django_tasks.result_ids import ResultId
 from quorate.cluster.django_tasks.results import moment, new_result, note_end, note_start, secrets
 from quorate.executor import Context, RetryLater, encode_arguments, encode_value
-from quorate.executor.worker_process.calls import TRACEBACK_CHARS_MAX, clean
+from quorate.executor.worker_process.calls import TRACEBACK_CHARS_MAX, utf8_safe
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,7 +105,7 @@ class TaskRun:
 
     def _failed(self, error: Exception) -> None:
         name = f"{type(error).__module__}.{type(error).__qualname__}"
-        traceback = clean("".join(format_exception(error))[-TRACEBACK_CHARS_MAX:])
+        traceback = utf8_safe("".join(format_exception(error))[-TRACEBACK_CHARS_MAX:])
         self._run = replace(self._run, error_class=name, traceback=traceback, finished_ms=_now_ms())
         note_end(self._result, self._run)
 

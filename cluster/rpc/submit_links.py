@@ -307,10 +307,10 @@ def _tls(access: Access | None) -> ssl.SSLContext | None:
     if access is None or access.ca is None:
         return None
     from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
-    from quorate.executor.remote_workers.tls_diagnosis import context_of
+    from quorate.executor.remote_workers.tls_diagnosis import load_ssl_context
 
     try:
-        return context_of(access.ca, access.certificate, access.key)
+        return load_ssl_context(access.ca, access.certificate, access.key)
     except ExecutorError as error:
         raise ValueError(str(error)) from None
 

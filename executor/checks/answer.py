@@ -71,7 +71,7 @@ def read_answer(returned: object) -> CheckResult:
     return CheckResult(Answer.UNKNOWN, f"the check returned a {kind}; it should return True, False or None")
 
 
-def require_settle(name: str, *, is_fencing: bool, settle_s: float) -> None:
+def validate_settle_time(name: str, *, is_fencing: bool, settle_s: float) -> None:
     """Raise `HandlerError` if `settle_s` is not a finite, non-negative number, or is 0 for an observing check."""
     if isinstance(settle_s, bool) or not math.isfinite(settle_s) or settle_s < 0:
         raise HandlerError(f"{name}: settle_s is {settle_s!r}; expected a non-negative number of seconds")

@@ -12,7 +12,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from quorate.executor.checks.answer import Check, CheckReturn, require_settle
+from quorate.executor.checks.answer import Check, CheckReturn, validate_settle_time
 from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError, HandlerLoadError
 
@@ -59,7 +59,7 @@ class CallbackCheck:
         self._target = target
         self._function: Callable[..., CheckReturn | Awaitable[CheckReturn]] | None = None
         self._wants_context = False
-        require_settle(repr(self), is_fencing=is_fencing, settle_s=self.settle_s)
+        validate_settle_time(repr(self), is_fencing=is_fencing, settle_s=self.settle_s)
 
     def __repr__(self) -> str:
         target = self._target
@@ -124,7 +124,7 @@ def as_check(given: object) -> Check:
         HandlerError: `given` is none of these, or its `settle_s` is invalid.
     """
     if isinstance(given, Check) and not isinstance(given, type):
-        require_settle(repr(given), is_fencing=given.is_fencing, settle_s=given.settle_s)
+        validate_settle_time(repr(given), is_fencing=given.is_fencing, settle_s=given.settle_s)
         return given
     if isinstance(given, str) or callable(given):
         return CallbackCheck(given)

@@ -16,7 +16,7 @@ from email.message import EmailMessage
 from email.parser import BytesHeaderParser
 from enum import Enum
 
-from quorate.executor.checks.answer import require_settle, require_timeout
+from quorate.executor.checks.answer import require_timeout, validate_settle_time
 from quorate.executor.checks.deadline import Deadline
 from quorate.executor.checks.identity import public_identity, require_scope
 from quorate.executor.checks.unknown_answer import unknown
@@ -101,7 +101,7 @@ class EmailCheck:
             raise HandlerError(
                 f"{self!r}: the mailbox name must be printable ASCII; encode other characters in IMAP's modified UTF-7"
             )
-        require_settle(repr(self), is_fencing=False, settle_s=settle_s)
+        validate_settle_time(repr(self), is_fencing=False, settle_s=settle_s)
         require_timeout(repr(self), timeout_s)
         self.settle_s = settle_s
         self._user = user

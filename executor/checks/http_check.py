@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from quorate.executor.checks.answer import CheckReturn, read_answer, require_settle, require_timeout
+from quorate.executor.checks.answer import CheckReturn, read_answer, require_timeout, validate_settle_time
 from quorate.executor.checks.deadline import Deadline
 from quorate.executor.checks.identity import public_identity, require_scope
 from quorate.executor.checks.unknown_answer import unknown, without_secrets
@@ -84,7 +84,7 @@ class HttpCheck:
             raise HandlerError(
                 f"{self!r}: done and not_done must not overlap, but both contain {sorted(set(done) & set(not_done))}"
             )
-        require_settle(repr(self), is_fencing=is_fencing, settle_s=settle_s)
+        validate_settle_time(repr(self), is_fencing=is_fencing, settle_s=settle_s)
         require_timeout(repr(self), timeout_s)
         self.is_fencing = is_fencing
         self.settle_s = settle_s

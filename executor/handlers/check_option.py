@@ -35,12 +35,12 @@ def read_check(
             option = "settle_s" if settle_s is not None else "check_when"
             raise HandlerError(f"handler {name!r}: {option} requires a check; add check=, or remove {option}")
         return None, None
-    from quorate.executor.checks.answer import require_settle
+    from quorate.executor.checks.answer import validate_settle_time
     from quorate.executor.checks.callback_check import as_check, is_coroutine
 
     check = as_check(option_value)
     settle_s = check.settle_s if settle_s is None else settle_s
-    require_settle(f"handler {name!r}: {check!r}", is_fencing=check.is_fencing, settle_s=settle_s)
+    validate_settle_time(f"handler {name!r}: {check!r}", is_fencing=check.is_fencing, settle_s=settle_s)
     terms = CheckTerms(
         when=parsed,
         is_fencing=check.is_fencing,

@@ -167,7 +167,7 @@ class HttpService:
         text = body[:TEXT_CHARS_MAX].decode("utf-8", "replace").strip()
         message = f"{self._display_url} answered {status}" + (f": {text}" if text else "")
         if status in _RETRY_AFTER_STATUSES:
-            after_s = seconds_of(headers.get("retry-after", ""), time.time())
+            after_s = parse_retry_after(headers.get("retry-after", ""), time.time())
             if after_s is not None:
                 raise RetryLater(after_s, message)
         if status in _TRANSIENT_STATUSES or status >= 500:
@@ -181,7 +181,7 @@ class HttpService:
         raise ServiceRefused(message)
 
 
-def seconds_of(retry_after: str, now_s: float) -> float | None:
+def parse_retry_after(retry_after: str, now_s: float) -> float | None:
     """Convert a `Retry-After` header to seconds, or return `None` if it is invalid. `now_s` is Unix time."""
     text = retry_after.strip()
     if text.isdecimal():

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.executor.errors import HandlerError
-from quorate.executor.handlers.parameters import parameters_of
+from quorate.executor.handlers.parameters import describe_parameters
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
 
 LAYERS_MAX = 8  # of wrappers, and of the helper functions inside them
@@ -51,7 +51,7 @@ def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
             "separate function as the handler"
         )
     # The wrapper may have another signature. A batch handler keeps the parameters with which it was declared.
-    parameters = parameters_of(outer) if declared.declaration.batch is None else declared.declaration.parameters
+    parameters = describe_parameters(outer) if declared.declaration.batch is None else declared.declaration.parameters
     declaration = replace(declared.declaration, is_async=inspect.iscoroutinefunction(outer), parameters=parameters)
     return replace(declared, function=outer, declaration=declaration)
 

@@ -19,7 +19,7 @@ _PREFIXES: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Para
 _KINDS = {prefix: kind for kind, prefix in _PREFIXES.items()}
 
 
-def parameters_of(function: Callable[..., Any]) -> str | None:
+def describe_parameters(function: Callable[..., Any]) -> str | None:
     """Return the function's signature as text, without `context`, or `None` if it is unknown or too long."""
     if hasattr(function, "__signature__"):  # an overridden signature may differ from the real one
         return None

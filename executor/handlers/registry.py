@@ -19,7 +19,7 @@ from quorate.executor.handlers.declaration import Handler, parse_lane
 from quorate.executor.handlers.declared_functions import note_function
 from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
-from quorate.executor.handlers.parameters import parameters_of
+from quorate.executor.handlers.parameters import describe_parameters
 from quorate.executor.retries import Retry
 
 if TYPE_CHECKING:
@@ -199,7 +199,7 @@ def handler(
             retry=retry,
             finishes_when_cancelled=finishes_when_cancelled,
             check=check_terms,
-            parameters=parameters_of(target) if batch is None else ANY_PARAMETERS,
+            parameters=describe_parameters(target) if batch is None else ANY_PARAMETERS,
             batch=batch,
             module=getattr(target, "__module__", None) or "",
         )

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from quorate.executor.checks.answer import require_settle
+from quorate.executor.checks.answer import validate_settle_time
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.declaration import Handler, parse_lane
 from quorate.executor.handlers.guarantee import CHECK_TIMEOUT_S, CheckTerms, parse_check_when, parse_guarantee
@@ -47,7 +47,7 @@ def _check_terms(name: str, options: Mapping[str, object]) -> CheckTerms:
         settle_s = 0.0
     elif settle_s is None:
         settle_s = SETTLE_S
-    require_settle(f"the check of handler {name!r}", is_fencing=is_fencing, settle_s=settle_s)
+    validate_settle_time(f"the check of handler {name!r}", is_fencing=is_fencing, settle_s=settle_s)
     return CheckTerms(
         when=parse_check_when(name, _text(options, "check_when") or "recovery"),
         is_fencing=is_fencing,

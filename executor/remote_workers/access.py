@@ -15,7 +15,7 @@ import grpc
 
 from quorate.executor.errors import ExecutorError
 from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
-from quorate.executor.remote_workers.tls_diagnosis import context_of, diagnose_tls
+from quorate.executor.remote_workers.tls_diagnosis import diagnose_tls, load_ssl_context
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
 TOKEN_VARIABLE = "QUORATE_WORKERS_TOKEN"
@@ -66,7 +66,8 @@ class Access:
         Raises:
             ExecutorError: A file is unreadable or invalid, or `certificate` is set without `key` and `ca`.
         """
-        context_of(self.ca, self.certificate, self.key)  # validates the files; gRPC aborts the process on a bad key
+        # Validate the files first, because gRPC aborts the process on a bad key.
+        load_ssl_context(self.ca, self.certificate, self.key)
         if self.ca is None:
             return None
         return grpc.ssl_channel_credentials(
@@ -101,7 +102,7 @@ class Access:
         Raises:
             ExecutorError: A file is unreadable or invalid.
         """
-        context = context_of(self.ca, self.certificate, self.key)
+        context = load_ssl_context(self.ca, self.certificate, self.key)
         return diagnose_tls(node, context, has_certificate=self.certificate is not None)
 
     def headers(self) -> tuple[tuple[str, str], ...]:

@@ -13,7 +13,7 @@ from pathlib import Path
 import grpc
 
 from quorate.executor.errors import ExecutorError
-from quorate.executor.remote_workers.tls_diagnosis import context_of
+from quorate.executor.remote_workers.tls_diagnosis import load_ssl_context
 
 _log = logging.getLogger(__name__)
 
@@ -56,7 +56,7 @@ class RenewedCredentials:
     def _configuration(self) -> grpc.ServerCertificateConfiguration:
         """Build a configuration from validated contents only, because gRPC aborts the process on a mismatched key."""
         ca, certificate, key = self._last_contents
-        context_of(*self._files)  # raises if the files are invalid
+        load_ssl_context(*self._files)  # raises if the files are invalid
         # The validation read the files again, so it applies to `_last_contents` only if they are unchanged.
         if self._contents() != self._last_contents:
             raise ExecutorError(f"{self._certificate_file} is being replaced")

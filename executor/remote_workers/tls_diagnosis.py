@@ -16,7 +16,7 @@ from quorate.executor.errors import ExecutorError
 CONNECT_TIMEOUT_S: Final = 5.0
 
 
-def context_of(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
+def load_ssl_context(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
     """Build a worker's TLS context from PEM files. Raises `ExecutorError` if they are unusable."""
     if (certificate is None) != (key is None):
         raise ExecutorError("a certificate and its private key must be specified together")

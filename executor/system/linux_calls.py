@@ -1,7 +1,7 @@
 """Fallbacks for Linux system calls that an old Python build or kernel lacks.
 
-If Python was built against an old C library, the calls go to this machine's C library through ctypes. `ProcessEnds`
-covers kernels before 5.3 and containers that forbid `pidfd_open`.
+If Python was built against an old C library, the calls go to this machine's C library through ctypes.
+`ProcessExitWatcher` covers kernels before 5.3 and containers that forbid `pidfd_open`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def pidfd_open(pid: int) -> int:
 
 
 def kill_process(pid: int, descriptor: int) -> None:
-    """Send SIGKILL through the process's descriptor from `ProcessEnds`, or by pid if that is not possible."""
+    """Send SIGKILL through the process's descriptor from `ProcessExitWatcher`, or by pid if that is not possible."""
     with contextlib.suppress(ProcessLookupError):
         try:
             signal.pidfd_send_signal(descriptor, signal.SIGKILL)
@@ -41,10 +41,10 @@ def kill_process(pid: int, descriptor: int) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
-class ProcessEnds:
+class ProcessExitWatcher:
     """Creates descriptors that become readable when a child or the parent of this process exits.
 
-    Without pidfd support, a descriptor is the read end of a pipe. `look` polls the processes and closes the write end
+    Without pidfd support, a descriptor is the read end of a pipe. `poll` checks the processes and closes the write end
     after an exit, which makes the pipe readable. Such a pipe also becomes readable when this process exits.
     """
 
@@ -62,7 +62,7 @@ class ProcessEnds:
         read_end, self._pipes[pid] = os.pipe()
         return read_end
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Poll the processes, and close the pipes of those that have exited. Call this often, and before each wait."""
         for pid in [pid for pid in self._pipes if self._has_ended(pid)]:
             os.close(self._pipes.pop(pid))

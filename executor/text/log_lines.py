@@ -66,5 +66,5 @@ class JsonLines(logging.Formatter):
         return printable_json(json.dumps(fields, ensure_ascii=False, default=str))
 
 
-def lines_of(form: LogForm) -> logging.Formatter:
+def log_formatter(form: LogForm) -> logging.Formatter:
     return JsonLines() if form is LogForm.JSON else TextLines(TEXT_FORMAT)

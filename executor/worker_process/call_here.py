@@ -26,9 +26,15 @@ from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked, TaskCancelled, TimeLimitExceeded
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.task import Outcome, Status, Task
-from quorate.executor.worker_process.calls import Calls, HandlerCall, UnfinishedWork, describe_failure, result_bytes
+from quorate.executor.worker_process.calls import (
+    CallResolver,
+    HandlerCall,
+    UnfinishedWork,
+    describe_failure,
+    result_bytes,
+)
 from quorate.executor.worker_process.lazy_results import in_new_loop
-from quorate.executor.worker_process.reporting.batch_outcomes import failed_call, values_of
+from quorate.executor.worker_process.reporting.batch_outcomes import batch_results, failed_call
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
 TIMER_MIN_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
@@ -99,7 +105,7 @@ def _batch_ended(call: HandlerCall, tasks: Sequence[Task], returned: object) -> 
         except UnfinishedWork as error:
             return _failed(call, task, error)
 
-    return list(map(outcome, tasks, values_of(call.handler, returned, len(tasks))))
+    return list(map(outcome, tasks, batch_results(call.handler, returned, len(tasks))))
 
 
 def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException) -> list[Outcome]:
@@ -111,7 +117,7 @@ def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException
 
 def _prepare(task: Task) -> tuple[HandlerCall, Context]:
     """Return the task's call and context. Raises `UnknownHandler`."""
-    return Calls(RunnableHandlers()).find(task.handler, task.kind), _context(task)
+    return CallResolver(RunnableHandlers()).find(task.handler, task.kind), _context(task)
 
 
 def _context(task: Task) -> Context:
@@ -229,7 +235,7 @@ def _timeout_by_thread(limit_s: float) -> Iterator[None]:
         with lock:
             if is_running:
                 has_fired = True
-                raise_in(thread, TimeLimitExceeded)
+                raise_in_thread(thread, TimeLimitExceeded)
 
     timer = threading.Timer(limit_s, fire)
     timer.daemon = True
@@ -248,7 +254,7 @@ class _Withdrawn(BaseException):
     """Replaces a pending interrupt."""
 
 
-def raise_in(thread: int, why: type[BaseException]) -> None:
+def raise_in_thread(thread: int, why: type[BaseException]) -> None:
     """Raise `why` asynchronously in the thread with this ident."""
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(why))
 
@@ -260,6 +266,6 @@ def withdraw_interrupt() -> None:
     profiler or coverage tool traces a call.
     """
     with suppress(_Withdrawn):
-        raise_in(threading.get_ident(), _Withdrawn)
+        raise_in_thread(threading.get_ident(), _Withdrawn)
         while True:  # the exception arrives at this loop's jump at the latest
             pass

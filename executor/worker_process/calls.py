@@ -1,7 +1,7 @@
 """Resolves a task to a function call, and converts the call's return value or exception to a result.
 
-`Calls.find` caches the lookup for each handler and kind. A call that cannot be made, because of an unknown name or
-undecodable arguments for example, raises `InvalidCall` with a message for the submitter.
+`CallResolver.find` caches the lookup for each handler and kind. A call that cannot be made, because of an unknown name
+or undecodable arguments for example, raises `InvalidCall` with a message for the submitter.
 
 A task names its function, which is one of the following:
 
@@ -37,7 +37,7 @@ from quorate.executor.task import Fault, Status
 from quorate.executor.worker_process.check_call import check_as_handler
 from quorate.executor.worker_process.django_connections import closing_connections
 from quorate.executor.worker_process.lazy_results import running_to_end, unfinished_work
-from quorate.executor.worker_process.reporting.meter import Pace
+from quorate.executor.worker_process.reporting.meter import TimingSampler
 from quorate.executor.worker_process.submitted_functions import SubmittedFunctions
 from quorate.executor.worker_process.task_context import TaskContext
 
@@ -78,23 +78,23 @@ class HandlerCall:
     """The state that all tasks with the same handler and kind share.
 
     Attributes:
-        interrupt: The function that stops a foreign handler, in which no Python exception can be raised. It is `None`
-            for a Python handler.
+        interrupt_foreign: Stops a foreign handler, in which no Python exception can be raised. It is `None` for
+            a Python handler.
         is_plain: Whether the handler is synchronous, takes no `context` argument and has no time limit.
-        pace: Decides which runs are measured.
+        sampler: Decides which runs are measured.
         types: Converts arguments to the annotated types of their parameters.
     """
 
     def __init__(self, registered: RegisteredHandler, handler: str) -> None:
         self.registered = registered
         self.handler = handler
-        self.interrupt = None if registered.foreign is None else registered.foreign.interrupt
+        self.interrupt_foreign = None if registered.foreign is None else registered.foreign.interrupt
         self.is_async = registered.declaration.is_async
         self.function = running_to_end(registered.function, is_async=self.is_async)
         self.timeout_s = registered.declaration.timeout_s
         self.batch = registered.declaration.batch
         self.is_plain = not (self.is_async or registered.wants_context or self.timeout_s is not None)
-        self.pace = Pace()
+        self.sampler = TimingSampler()
         self.types = ParameterTypes(registered)
         self._context_index = _context_position(registered)
         self._is_context_positional_only = _takes_context_by_position(registered)
@@ -106,7 +106,7 @@ class HandlerCall:
 
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
         """Return a task's arguments: decoded for Python, but encoded for a foreign handler. Raises `InvalidCall`."""
-        if self.interrupt is not None:
+        if self.interrupt_foreign is not None:
             # A foreign handler gets the plain msgpack data, without the time zone names that may accompany it.
             return (split_zones(context.fields[ARGUMENTS])[0], context), _NO_KWARGS
         return self.arguments(context.fields[ARGUMENTS], context.make)
@@ -197,7 +197,7 @@ def _takes_context_by_position(registered: RegisteredHandler) -> bool:
     return registered.signature.parameters["context"].kind is inspect.Parameter.POSITIONAL_ONLY
 
 
-class Calls:
+class CallResolver:
     """Finds the functions that this process can call: `handlers`, their checks, and announced submitted functions."""
 
     def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:
@@ -259,7 +259,7 @@ def result_bytes(name: str, value: object) -> bytes | None:
     except Exception as error:  # encoding can run the value's own code
         require_finished(name, value)
         why = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
-        return encode_lost(clean(f"the return value of {name!r} cannot be sent: {why}"))
+        return encode_lost(utf8_safe(f"the return value of {name!r} cannot be sent: {why}"))
 
 
 def require_finished(name: str, value: object) -> None:
@@ -303,10 +303,10 @@ def describe_failure(
 def _fault(error: BaseException) -> Fault:
     """Describe the error for the retry policy, or return an empty `Fault` if inspecting it raises."""
     if isinstance(error, ForeignError):
-        classes = tuple(map(clean, error.classes[:CLASSES_MAX]))
+        classes = tuple(map(utf8_safe, error.classes[:CLASSES_MAX]))
         return Fault(classes, error.after_s, error.is_final)
     try:
-        classes = tuple(map(clean, class_names(type(error))[:CLASSES_MAX]))
+        classes = tuple(map(utf8_safe, class_names(type(error))[:CLASSES_MAX]))
         if isinstance(error, RetryLater):
             return Fault(classes, float(error.after_s), next_arguments=error.next_arguments)
         return Fault(classes)
@@ -314,13 +314,13 @@ def _fault(error: BaseException) -> Fault:
         return Fault()
 
 
-def clean(text: str) -> str:
+def utf8_safe(text: str) -> str:
     """Replace characters that cannot be encoded as UTF-8."""
     return text.encode("utf-8", "replace").decode()
 
 
 def _error_text(text: str) -> str:
-    return clean(text[:ERROR_CHARS_MAX])
+    return utf8_safe(text[:ERROR_CHARS_MAX])
 
 
 def _message(error: BaseException) -> str:
@@ -334,10 +334,10 @@ def _message(error: BaseException) -> str:
 def _trace(error: BaseException) -> str | None:
     """Format the traceback without the worker's leading frames."""
     if isinstance(error, ForeignError):
-        return None if error.trace is None else clean(error.trace[-TRACEBACK_CHARS_MAX:])
+        return None if error.trace is None else utf8_safe(error.trace[-TRACEBACK_CHARS_MAX:])
     try:
         lines = traceback.format_exception(type(error), error, _handler_traceback(error))
-        return clean("".join(lines)[-TRACEBACK_CHARS_MAX:])
+        return utf8_safe("".join(lines)[-TRACEBACK_CHARS_MAX:])
     except BaseException:
         return None
 

@@ -39,7 +39,7 @@ from quorate.executor.errors import FrameError
 from quorate.executor.ipc.descriptors import receive, send
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.ipc.worker_spec import WorkerSpec, read_request
-from quorate.executor.system.linux_calls import ProcessEnds
+from quorate.executor.system.linux_calls import ProcessExitWatcher
 from quorate.executor.worker_process.main import main as run_worker
 from quorate.executor.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 
@@ -74,7 +74,7 @@ class ForkServer:
         self._memory = MemoryWatch()
         self._memory_bytes_max = 0  # for each worker; 0 means no limit
         # Watch the node's process itself, because processes that the node forked may keep its sockets open.
-        self._exits = ProcessEnds()
+        self._exits = ProcessExitWatcher()
         self._node_fd = self._exits.descriptor(os.getppid())
         self._poll.register(self._node_fd, select.POLLIN)
 
@@ -91,7 +91,7 @@ class ForkServer:
             self._kill_expired_leases()
             if self._memory_bytes_max:
                 self._kill_oversized()
-            self._exits.look()  # polls for exits on systems without pidfds
+            self._exits.poll()  # for systems without pidfds
 
     def stop_orphans(self) -> bool:
         """Wait briefly for the workers to exit, kill the rest, and return whether all are gone."""
@@ -110,7 +110,7 @@ class ForkServer:
         while self._children and (left_s := deadline - time.monotonic()) > 0:
             for fd, _ in self._poll.poll(min(left_s, LEASE_CHECK_S) * 1000):
                 self._reap(self._pids[fd])
-            self._exits.look()
+            self._exits.poll()
 
     def execute_last_will(self) -> None:
         """Replace this process with the last will, if there is one and the node exits within `EXIT_TIMEOUT_S`."""
@@ -120,7 +120,7 @@ class ForkServer:
         node.register(self._node_fd, select.POLLIN)
         deadline = time.monotonic() + EXIT_TIMEOUT_S
         while not (is_gone := bool(node.poll(LEASE_CHECK_S * 1000))) and time.monotonic() < deadline:
-            self._exits.look()
+            self._exits.poll()
         if is_gone:
             for number in (signal.SIGINT, signal.SIGTERM):
                 signal.signal(number, signal.SIG_DFL)

@@ -35,7 +35,7 @@ from quorate.executor.ipc.frames import PROTOCOL
 from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.ipc.worker_spec import WorkerSpec
 from quorate.executor.task import Form
-from quorate.executor.worker_process.calls import Calls, clean
+from quorate.executor.worker_process.calls import CallResolver, utf8_safe
 from quorate.executor.worker_process.django_connections import close_connections
 from quorate.executor.worker_process.fork_guard import ForkGuard
 from quorate.executor.worker_process.forms.loop_form import LoopForm
@@ -49,7 +49,7 @@ from quorate.executor.worker_process.reporting.output import Output
 from quorate.executor.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.worker_process.reporting.task_lines import TaskLines
 from quorate.executor.worker_process.reporting.task_log import TaskLog
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 from quorate.executor.worker_process.side_thread import SideThread
 
 LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
@@ -72,15 +72,14 @@ def main(spec: WorkerSpec) -> int:
     side_thread = SideThread(control, failures.report)
     try:
         handlers = load(spec.source)
-        # `join` does not wait. It installs log capture alongside any logging that the handler modules have configured.
-        task_log.join()
-        services = Services(
-            data=data,
-            table=table,
-            calls=Calls(handlers, is_worker=True),
+        task_log.install()
+        services = WorkerServices(
+            data_socket=data,
+            slot_table=table,
+            resolver=CallResolver(handlers, is_worker=True),
             results=ResultSender(data, failures),
             output=output,
-            side=side_thread,
+            side_thread=side_thread,
             leases=LeaseWatch(table),
             fork_guard=ForkGuard((data, control), on_fork=task_log.after_fork),
         )
@@ -89,9 +88,9 @@ def main(spec: WorkerSpec) -> int:
         run_awaitable = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
         _run_start_hooks(run_awaitable)
         close_connections()  # any Django database connections that the imports or hooks opened
-        task_log.join()  # again, because the hooks may have configured logging
+        task_log.install()  # again, because the hooks may have configured logging
     except HandlerLoadError as error:
-        side_thread.post_last(["refused", clean(str(error))], LOAD_ERROR_SEND_S)
+        side_thread.post_and_wait(["refused", utf8_safe(str(error))], LOAD_ERROR_SEND_S)
         return 1
     declared = [each.declaration.to_fields() for each in handlers.values()]
     hello: list[object] = ["hello", PROTOCOL, spec.form.value, declared]
@@ -105,7 +104,7 @@ def main(spec: WorkerSpec) -> int:
     return 0
 
 
-def _form(spec: WorkerSpec, services: Services) -> ProcessForm | ThreadsForm | LoopForm:
+def _form(spec: WorkerSpec, services: WorkerServices) -> ProcessForm | ThreadsForm | LoopForm:
     match spec.form:
         case Form.PROCESS | Form.IO_PROCESS:
             return ProcessForm(services)

@@ -15,7 +15,7 @@ from typing import Any
 
 from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader, Message
 from quorate.executor.ipc.slot_table import SlotTable
-from quorate.executor.worker_process.calls import Calls, HandlerCall, TaskExpired
+from quorate.executor.worker_process.calls import CallResolver, HandlerCall, TaskExpired
 from quorate.executor.worker_process.fork_guard import ForkGuard
 from quorate.executor.worker_process.lease_watch import LeaseWatch
 from quorate.executor.worker_process.reporting.output import Output
@@ -28,33 +28,32 @@ NumberedTasks = tuple[int, list[list[Any]]]  # number of the first task, and the
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Services:
+class WorkerServices:
     """A worker's components.
 
     Attributes:
-        data: The socket for tasks and results.
-        table: The slot table.
-        calls: Looks up the function for a task.
+        data_socket: Carries tasks and results.
+        resolver: Looks up the function for a task.
         results: Buffers results and sends them to the node.
         output: Captures what handlers print.
-        side: The thread that receives the node's commands and sends heartbeats.
+        side_thread: The thread that receives the node's commands and sends heartbeats.
         leases: Ends the process if a task outlives its lease, the node's time-limited right to run it.
         fork_guard: Detects that a handler has forked this process.
     """
 
-    data: socket.socket
-    table: SlotTable
-    calls: Calls
+    data_socket: socket.socket
+    slot_table: SlotTable
+    resolver: CallResolver
     results: ResultSender
     output: Output
-    side: SideThread
+    side_thread: SideThread
     leases: LeaseWatch
     fork_guard: ForkGuard
 
     def receive(self) -> Iterator[NumberedTasks]:
         """Yield batches of tasks until the node closes the socket or `drain` is called."""
         reader = FrameReader()
-        while data := self.data.recv(RECEIVE_BYTES):
+        while data := self.data_socket.recv(RECEIVE_BYTES):
             yield from self.batches(reader.feed(data))
 
     def batches(self, messages: Iterable[Message]) -> Iterator[NumberedTasks]:
@@ -64,11 +63,11 @@ class Services:
                 first_number, tasks = message[1], message[2]
                 yield first_number, tasks
             elif message[0] == "load":
-                self.calls.announce(message[1])
+                self.resolver.announce(message[1])
 
     def drain(self) -> None:
         """Stop receiving tasks, so that `receive` ends after those that have already arrived."""
-        self.data.shutdown(socket.SHUT_RD)
+        self.data_socket.shutdown(socket.SHUT_RD)
 
     def find_call(self, row: int, handler: str, kind: str) -> HandlerCall:
         """Look up a task's call, which may import the module of a submitted function.
@@ -76,11 +75,11 @@ class Services:
         The row's start time is set in the future during the lookup. A slow import then does not look like a long task,
         but a crash is still attributed to the task.
         """
-        call = self.calls.peek(handler, kind)
+        call = self.resolver.peek(handler, kind)
         if call is None:
-            self.table.starts[row] = time.monotonic() + IMPORT_S
-            call = self.calls.find(handler, kind)
-            self.table.starts[row] = time.monotonic()
+            self.slot_table.starts[row] = time.monotonic() + IMPORT_S
+            call = self.resolver.find(handler, kind)
+            self.slot_table.starts[row] = time.monotonic()
         return call
 
     def admit(self, row: int, lease: int, expires_ms: int) -> None:

@@ -34,14 +34,14 @@ class WorkerForm(Protocol):
     """The part of a worker that runs tasks (see `forms/`), as the side thread sees it. No member may wait for a task.
 
     `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `recall` gives back tasks
-    that have not started. Each heartbeat reports `stuck`, the number of the task that blocks the event loop or 0, and
-    `abandoned`, the count of tasks that ignored a timeout or cancellation and are still running.
+    that have not started. Each heartbeat reports `blocking_task`, the number of the task that blocks the event loop or
+    0, and `abandoned`, the count of tasks that ignored a timeout or cancellation and are still running.
     """
 
     @property
     def tick_interval_s(self) -> float: ...
     @property
-    def stuck(self) -> int: ...
+    def blocking_task(self) -> int: ...
     @property
     def abandoned(self) -> int: ...
 
@@ -88,7 +88,7 @@ class SideThread:
         self._messages.append(message)
         self.wake()
 
-    def post_last(self, message: list[object], timeout_s: float) -> None:
+    def post_and_wait(self, message: list[object], timeout_s: float) -> None:
         """Queue a message and wait up to `timeout_s` until it is sent."""
         self._sent.clear()
         self.post(message)
@@ -137,7 +137,7 @@ class SideThread:
                 next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
                 if now_s >= next_beat_s:
                     self._probe(clocks)
-                    self._messages.append(["beat", rss_bytes(), self.probe_s, form.stuck, form.abandoned])
+                    self._messages.append(["beat", rss_bytes(), self.probe_s, form.blocking_task, form.abandoned])
                     next_beat_s = now_s + BEAT_EVERY_S
             else:  # the handlers are still loading
                 next_beat_s = next_tick_s = now_s + BEAT_EVERY_S

@@ -19,7 +19,7 @@ from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.formats.checkpoint import parse_pointer
 from quorate.cluster.values.settings import read_settings
 from quorate.cluster.values.timing import read_moment
-from quorate.executor.handlers.http_service import seconds_of
+from quorate.executor.handlers.http_service import parse_retry_after
 from tests.property.damage import SEEDED, spliced, wrong_fields, wrong_text
 
 pytestmark = pytest.mark.unit
@@ -35,7 +35,7 @@ TEXTS: dict[str, tuple[str, Callable[[str], object], tuple[type[Exception], ...]
     "jaas": ("P username='u';", lambda text: overlaid({"sasl.jaas.config": text}, {}), (SettingsError,)),
     "cursor": ("12:345", parse_cursor, (Refused,)),
     "checkpoint pointer": ("checkpoint:7:10:10:12", parse_pointer, ()),
-    "retry-after": ("Sun, 31 Jan 2027 08:00:00 +0100", lambda text: seconds_of(text, 0.0), ()),
+    "retry-after": ("Sun, 31 Jan 2027 08:00:00 +0100", lambda text: parse_retry_after(text, 0.0), ()),
     "task": ('{"handler":"h","args":[1]}', lambda text: task_from_json(parse_json(text, "x"), "x"), (Refused,)),
 }
 FILES: dict[str, tuple[str, Callable[[Path], object]]] = {

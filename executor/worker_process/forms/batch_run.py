@@ -27,7 +27,7 @@ from quorate.executor.task import Sample, Status
 from quorate.executor.worker_process.calls import HandlerCall, Interrupt
 from quorate.executor.worker_process.reporting.batch_outcomes import failed_call
 from quorate.executor.worker_process.reporting.result_sender import FLUSH_BYTES
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 from quorate.executor.worker_process.task_context import TaskContext
 
 
@@ -45,7 +45,7 @@ class BatchRun:
         members: The admitted tasks by number, in the order in which the handler receives them.
     """
 
-    def __init__(self, services: Services, call: HandlerCall, tasks: Sequence[tuple[int, list[Any]]]) -> None:
+    def __init__(self, services: WorkerServices, call: HandlerCall, tasks: Sequence[tuple[int, list[Any]]]) -> None:
         self.members: dict[int, TaskContext] = {}
         self._services, self._call, self._tasks = services, call, dict(tasks)
         self._cancelled: set[int] = set()
@@ -61,14 +61,14 @@ class BatchRun:
 
     def begin(self, is_interrupted: Callable[[], bool]) -> list[Call]:
         """Report the tasks that must not start, enter the others in the slot table, and return their `Call` objects."""
-        services, table, calls = self._services, self._services.table, list[Call]()
+        services, table, calls = self._services, self._services.slot_table, list[Call]()
 
         def is_cancelled(number: int) -> bool:
             return number in self._cancelled or is_interrupted()
 
         for number, task in self._tasks.items():
             _, _, _, _, arguments, _, _, lease, expires_ms, *_ = task
-            context = TaskContext(number, task, services.side.reports, partial(is_cancelled, number))
+            context = TaskContext(number, task, services.side_thread.reports, partial(is_cancelled, number))
             try:
                 item = self._call.batch_item(arguments, context.make())
                 services.admit(row=len(calls), lease=lease, expires_ms=expires_ms)
@@ -89,7 +89,7 @@ class BatchRun:
 
     def end(self) -> float:
         """Clear the tasks' rows in the slot table, and return the time that the tasks spent in `Context.io` blocks."""
-        table = self._services.table
+        table = self._services.slot_table
         for row, context in enumerate(self.members.values()):
             table.starts[row], table.numbers[row] = 0.0, 0
             self._services.leases.leave(row)
@@ -110,7 +110,7 @@ class BatchRun:
                 results.succeed(number, context.fields, value, sample, first_output)
             sample = first_output = None  # only the first task gets these
             # Send large results early. All together, they could exceed the size of a message or the memory limit.
-            if results.held_bytes > FLUSH_BYTES:
+            if results.unsent_bytes > FLUSH_BYTES:
                 results.flush_and_wait()
 
     def raised(self, error: BaseException, why: Interrupt | None, sample: Sample | None, output: str | None) -> None:

@@ -4,9 +4,9 @@ The *slot table* is shared memory in which the worker lists its running tasks, s
 running after a crash. A task's row also holds its *lease*, the node's time-limited right to run it, if it needs one. An
 *interrupt* is a timeout or a cancellation.
 
-A handler's coroutine is awaited through a wrapper that sees each *step*, the code between two suspensions. `Steps` only
-ends a child process that the handler has forked. `MeasuredSteps` also times each step, which yields a `Sample` of the
-run's cost. For speed, only some runs are measured: the handler's `pace` counts down to the next one.
+A handler's coroutine is awaited through a wrapper that sees each *step*, the code between two suspensions.
+`GuardedCoroutine` only ends a child process that the handler has forked. `MeasuredCoroutine` also times each step,
+which yields a `Sample` of the run's cost. For speed, only some runs are measured.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from typing import Any
 from quorate.executor.context import Context
 from quorate.executor.task import Sample
 from quorate.executor.worker_process.calls import HandlerCall, Interrupt, InvalidCall
-from quorate.executor.worker_process.forms.steps import MeasuredSteps, Steps
+from quorate.executor.worker_process.forms.steps import GuardedCoroutine, MeasuredCoroutine
 from quorate.executor.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.worker_process.reporting.output import Capture
 from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced
 
@@ -33,7 +33,7 @@ from quorate.executor.worker_process.traced_call import traced
 class LoopServices:
     """What all tasks of a loop share. `on_end` is called when a handler ends, and `on_timeout` at its timeout."""
 
-    services: Services
+    services: WorkerServices
     inbox: TaskInbox
     clocks: ThreadClocks
     on_end: Callable[[CoroutineTask], None]
@@ -45,23 +45,22 @@ class CoroutineTask:
     """A task that runs in the event loop.
 
     Attributes:
-        _loop: What all tasks of this worker share. This is not the asyncio event loop.
+        _shared: What all tasks of this worker share.
         number: The number by which the node identifies this run.
         row: The task's row in the slot table.
         fields: The `Task` as a list.
         capture: Collects the handler's output.
-        solo_start_count: Detects whether the task ran alone, in which case its measurement is exact. It is the
-            worker's count of started tasks (`TaskInbox.started_count`) when this one started, or 0 if another task was
-            running then. The task ran alone if the worker's count still equals this value at the end.
+        started_count_if_alone: `TaskInbox.started_count` when this task started, or 0 if another task was running then.
+            If the count is unchanged at the end, the task ran alone and its measurement is exact.
         call: The handler's function and settings, once they have been looked up.
         interrupted: The interrupt that the task received, if any. A task is interrupted at most once.
     """
 
-    _loop: LoopServices
+    _shared: LoopServices
     number: int
     row: int
     fields: list[Any]
-    solo_start_count: int
+    started_count_if_alone: int
     capture: Capture = field(init=False)
     asyncio_task: asyncio.Task[None] | None = None
     call: HandlerCall | None = None
@@ -69,13 +68,13 @@ class CoroutineTask:
     _value: object = None
     _error: BaseException | None = None
     _context: TaskContext | None = None
-    _steps: MeasuredSteps | None = None  # set only if this run is measured
+    _measured: MeasuredCoroutine | None = None  # set only if this run is measured
     _sample: Sample | None = None
     _timer: asyncio.TimerHandle | None = None
     _is_in_handler: bool = False  # whether the handler is running and can be cancelled
 
     def __post_init__(self) -> None:
-        self.capture = self._loop.services.output.capture()
+        self.capture = self._shared.services.output.capture()
         self.capture.task = self.fields
 
     def interrupt(self, why: Interrupt) -> None:
@@ -86,27 +85,27 @@ class CoroutineTask:
 
     async def run(self) -> None:
         """Run the handler, and record its return value or any exception that it raises."""
-        services = self._loop.services
+        services = self._shared.services
         services.output.enter(self.capture)
         try:
             self._value = await self._start_handler()
         except BaseException as error:
             self._error = error
         # The handler has ended, so a later crash of the process is not attributed to this task.
-        services.table.starts[self.row] = 0.0
+        services.slot_table.starts[self.row] = 0.0
         services.leases.leave(self.row)
         self._is_in_handler = False
         if self._timer is not None:
             self._timer.cancel()
-        if self._steps is not None:
-            self._sample = self._measure(self._steps)
+        if self._measured is not None:
+            self._sample = self._measure(self._measured)
         if self._context is not None:
             self._context.end()
-        self._loop.on_end(self)
+        self._shared.on_end(self)
 
-    def _start_handler(self) -> Steps:
+    def _start_handler(self) -> GuardedCoroutine:
         """Create the handler's coroutine, start its timer, and return an awaitable that runs it."""
-        services = self._loop.services
+        services = self._shared.services
         _, _, _, name, arguments, kind, _, lease, expires_ms, *_ = self.fields
         self.call = call = services.find_call(self.row, name, kind)
         if not call.is_async:
@@ -116,41 +115,41 @@ class CoroutineTask:
             raise asyncio.CancelledError
         if lease or expires_ms:
             services.admit(self.row, lease, expires_ms)  # raises if the lease or the task has expired
-        call.pace.left -= 1  # counts down to the handler's next measured run
+        call.sampler.runs_until_sample -= 1
         coroutine = traced(call, self.fields)(*args, **kwargs)
         if call.timeout_s is not None:
             event_loop = asyncio.get_running_loop()
-            self._timer = event_loop.call_later(call.timeout_s, self._loop.on_timeout, self)
+            self._timer = event_loop.call_later(call.timeout_s, self._shared.on_timeout, self)
         self._is_in_handler = True
-        if call.pace.left > 0:  # this run is not measured
-            return Steps(coroutine, services.fork_guard)
-        self._steps = MeasuredSteps(coroutine, services.fork_guard, self._loop.clocks)
-        return self._steps
+        if call.sampler.runs_until_sample > 0:  # this run is not measured
+            return GuardedCoroutine(coroutine, services.fork_guard)
+        self._measured = MeasuredCoroutine(coroutine, services.fork_guard, self._shared.clocks)
+        return self._measured
 
     def _make_context(self) -> Context:
         """Create the context on demand, because it forms a reference cycle that only the garbage collector frees."""
-        reports = self._loop.services.side.reports
+        reports = self._shared.services.side_thread.reports
         self._context = TaskContext(self.number, self.fields, reports, lambda: self.interrupted is not None)
         return self._context.make()
 
-    def _measure(self, steps: MeasuredSteps) -> Sample:
-        """Build the run's `Sample`, and let the handler's `pace` choose the next run to measure."""
+    def _measure(self, measured: MeasuredCoroutine) -> Sample:
+        """Build the run's `Sample`, and let the handler's `sampler` choose the next run to measure."""
         assert self.call is not None
         sample = Sample(
-            wall_s=steps.wall_s,
-            cpu_s=steps.cpu_s,
-            blocked_s=max(0.0, steps.wall_s - steps.cpu_s - steps.run_queue_s),
-            run_queue_s=steps.run_queue_s,
-            io_s=0.0 if self._context is None else min(self._context.io_s, steps.wall_s),
-            step_s=steps.longest_s,
-            exact=self.solo_start_count == self._loop.inbox.started_count,
+            wall_s=measured.wall_s,
+            cpu_s=measured.cpu_s,
+            blocked_s=max(0.0, measured.wall_s - measured.cpu_s - measured.run_queue_s),
+            run_queue_s=measured.run_queue_s,
+            io_s=0.0 if self._context is None else min(self._context.io_s, measured.wall_s),
+            step_s=measured.longest_s,
+            exact=self.started_count_if_alone == self._shared.inbox.started_count,
         )
-        self.call.pace.learn(sample, time.monotonic())
+        self.call.sampler.add_sample(sample, time.monotonic())
         return sample
 
     def send_result(self) -> None:
         """Add the return value or the exception to the results that are sent to the node."""
-        results, sample, output = self._loop.services.results, self._sample, self.capture.take()
+        results, sample, output = self._shared.services.results, self._sample, self.capture.take()
         if self._error is None:
             results.succeed(self.number, self.fields, self._value, sample, output)
         else:

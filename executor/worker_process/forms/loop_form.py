@@ -1,7 +1,7 @@
 """Runs `async def` handlers concurrently in a worker process, in an event loop on its main thread.
 
 A *form* is a way in which a worker process runs tasks; this is the `LOOP` form. The node sends batches of tasks over
-the socket `services.data`, and identifies each task by a *number*. Up to `slots` tasks run at a time. Each has a row in
+a socket, and identifies each task by a *number*. Up to `slots` tasks run at a time. Each has a row in
 the *slot table*, the shared memory from which the node sees what is running, even after a crash.
 
 A background thread, the *side thread*, passes the node's commands into the loop and watches it. If the loop is blocked
@@ -32,7 +32,7 @@ from quorate.executor.worker_process.forms.coroutine_task import CoroutineTask, 
 from quorate.executor.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.worker_process.reporting.result_sender import ABANDON_S
 from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 
 TICK_S = 0.5
 STUCK_S = 5.0
@@ -40,17 +40,17 @@ NO_TASK_EXIT_CODE = 71  # the loop is blocked, but not by a running task
 
 
 class LoopForm:
-    """Runs tasks in an event loop. `stuck` is the number of the task that blocks the loop, or 0.
+    """Runs tasks in an event loop. `blocking_task` is the number of the task that blocks the loop, or 0.
 
     The side thread calls `recall`, `cancel`, `resize` and `tick`. Everything else runs on the loop's thread.
     """
 
     tick_interval_s = TICK_S
 
-    def __init__(self, services: Services, *, slots: int) -> None:
-        self.stuck = 0
+    def __init__(self, services: WorkerServices, *, slots: int) -> None:
+        self.blocking_task = 0
         self._services = services
-        self._table, self._results = services.table, services.results
+        self._table, self._results = services.slot_table, services.results
         self._reader = FrameReader()
         self._slots = slots
         self._loop = asyncio.new_event_loop()
@@ -74,7 +74,7 @@ class LoopForm:
 
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
-        self._loop.add_reader(self._services.data, self._receive)
+        self._loop.add_reader(self._services.data_socket, self._receive)
         self._pulse()
         self._loop.run_until_complete(self._finished)
         self._results.flush_and_wait()
@@ -108,23 +108,25 @@ class LoopForm:
         self._stalled_ticks = self._stalled_ticks + 1 if self._pulses == self._pulses_at_last_tick else 0
         self._pulses_at_last_tick = self._pulses
         if self._stalled_ticks < STUCK_S / TICK_S:
-            self.stuck = 0
+            self.blocking_task = 0
             return
-        if not self.stuck:
+        if not self.blocking_task:
             current = asyncio.current_task(self._loop)
             running = self._running.items()
-            self.stuck = next((number for number, task in running if task.asyncio_task is current), 0)
-            print(f"the event loop has been blocked for {STUCK_S:g} s by task {self.stuck}", file=sys.__stderr__)
+            self.blocking_task = next((number for number, task in running if task.asyncio_task is current), 0)
+            print(
+                f"the event loop has been blocked for {STUCK_S:g} s by task {self.blocking_task}", file=sys.__stderr__
+            )
             faulthandler.dump_traceback(file=sys.__stderr__ or 2)
-            if not self.stuck:
+            if not self.blocking_task:
                 os._exit(NO_TASK_EXIT_CODE)
 
     # In the loop.
 
     def _receive(self) -> None:
-        data = self._services.data.recv(RECEIVE_BYTES)
+        data = self._services.data_socket.recv(RECEIVE_BYTES)
         if not data:
-            self._loop.remove_reader(self._services.data)
+            self._loop.remove_reader(self._services.data_socket)
             self._is_closing = True
         for first_number, tasks in self._services.batches(self._reader.feed(data)):
             with self._inbox.lock:
@@ -139,14 +141,14 @@ class LoopForm:
             starting = [self._inbox.take() for _ in range(count)]
             # A task's resource use is measured exactly only if it runs alone. So a task that starts alone remembers
             # `started_count`: if that is unchanged when the task ends, no other task has run in the meantime.
-            solo_start_count = self._inbox.started_count if count == 1 and not self._running else 0
+            started_count_if_alone = self._inbox.started_count if count == 1 and not self._running else 0
         now_s = time.monotonic()
         for number, fields in starting:  # `fields` is the `Task` as a list
             row = heapq.heappop(self._free_rows)
             self._table.starts[row] = now_s
             self._table.numbers[row] = number
             self._table.last_started = number
-            task = self._running[number] = CoroutineTask(self._shared, number, row, fields, solo_start_count)
+            task = self._running[number] = CoroutineTask(self._shared, number, row, fields, started_count_if_alone)
             task.asyncio_task = self._loop.create_task(task.run())
         if self._is_closing and not self._running and not self._inbox.waiting and not self._finished.done():
             self._finished.set_result(None)

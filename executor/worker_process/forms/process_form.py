@@ -32,10 +32,10 @@ from quorate.executor.worker_process.calls import NO_ARGUMENTS, HandlerCall
 from quorate.executor.worker_process.forms.batch_run import BatchRun
 from quorate.executor.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS, MainThreadInterrupt
 from quorate.executor.worker_process.lazy_results import set_awaitable_runner
-from quorate.executor.worker_process.reporting.batch_outcomes import values_of
+from quorate.executor.worker_process.reporting.batch_outcomes import batch_results
 from quorate.executor.worker_process.reporting.meter import Meter
 from quorate.executor.worker_process.reporting.result_sender import FLUSH_BYTES
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
@@ -49,10 +49,10 @@ class ProcessForm:
 
     # The heartbeat reports these counts for every form, but only the forms that run tasks concurrently use them. In
     # this form, the node detects a hanging task through the slot table.
-    stuck = 0
+    blocking_task = 0
     abandoned = 0
 
-    def __init__(self, services: Services) -> None:
+    def __init__(self, services: WorkerServices) -> None:
         self._services = services
         self._results = services.results
         self._interrupt = MainThreadInterrupt()
@@ -67,7 +67,7 @@ class ProcessForm:
         self._sample: Sample | None = None  # the measurement of the current task, until it is reported
         self._loop: asyncio.AbstractEventLoop | None = None
         # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
-        set_wait_listener(lambda is_waiting: services.side.post(["waits", self._interrupt.running, is_waiting]))
+        set_wait_listener(lambda is_waiting: services.side_thread.post(["waits", self._interrupt.running, is_waiting]))
         # If a synchronous handler returns an awaitable, run that in this worker's loop.
         set_awaitable_runner(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
 
@@ -129,16 +129,16 @@ class ProcessForm:
         It is then reported as that task's failure, and the remaining tasks still run.
         """
         waiting = enumerate(tasks, first)
-        self._services.output.everywhere = self._capture  # captures the output of all threads
+        self._services.output.process_capture = self._capture  # captures the output of all threads
         while True:
             try:
                 self._run_each(waiting)
                 break
             except INTERRUPTS as error:
-                self._services.table.starts[0] = 0.0
+                self._services.slot_table.starts[0] = 0.0
                 self._services.leases.leave(0)
                 self._report_failure(self._last_started, tasks[self._last_started - first], error)
-        self._services.output.everywhere = None
+        self._services.output.process_capture = None
         self._capture.take()  # discard output that was written after the last task was reported
         self._results.flush()
 
@@ -149,7 +149,7 @@ class ProcessForm:
         are bound to locals.
         """
         services, results, interrupt, lock = self._services, self._results, self._interrupt, self._lock
-        slot_numbers, slot_starts, capture = services.table.numbers, services.table.starts, self._capture
+        slot_numbers, slot_starts, capture = services.slot_table.numbers, services.slot_table.starts, self._capture
         leases, fork_guard, recalled = services.leases, services.fork_guard, self._recalled
         done_numbers, monotonic = results.done, time.monotonic
         last_handler = last_kind = None
@@ -157,7 +157,7 @@ class ProcessForm:
         flushed_s = monotonic()
         for number, task in waiting:
             now_s = monotonic()
-            if now_s - flushed_s > FLUSH_S or results.held_bytes > FLUSH_BYTES:
+            if now_s - flushed_s > FLUSH_S or results.unsent_bytes > FLUSH_BYTES:
                 results.flush()  # between tasks, so that no interrupt can split a frame
                 flushed_s = now_s = monotonic()
 
@@ -183,15 +183,15 @@ class ProcessForm:
                 if lease or expires_ms:
                     services.admit(0, lease, expires_ms)  # raises if the lease or the task has expired
 
-                # Only some runs of a fast handler are measured. `pace.left` counts down to the next one.
-                pace = call.pace
-                pace.left -= 1
+                # Only some runs of a fast handler are measured.
+                sampler = call.sampler
+                sampler.runs_until_sample -= 1
                 # A plain handler is synchronous and has no context and no timeout. Call it directly, unless this run is
                 # measured or traced, or an earlier task's timeout timer must still be cleared.
-                if call.is_plain and pace.left > 0 and not (trace or interrupt.is_timer_set):
+                if call.is_plain and sampler.runs_until_sample > 0 and not (trace or interrupt.is_timer_set):
                     value = call.function() if arguments == NO_ARGUMENTS else call.call_plain(arguments)
                 else:
-                    value = self._call(call, number, task, is_measured=pace.left <= 0)
+                    value = self._call(call, number, task, is_measured=sampler.runs_until_sample <= 0)
                 if fork_guard.is_child:  # the handler called `fork`, and this is the child
                     fork_guard.exit_child()  # before touching any shared state
 
@@ -219,23 +219,23 @@ class ProcessForm:
     def _call(self, call: HandlerCall, number: int, task: list[Any], *, is_measured: bool) -> Any:
         """Call a handler that needs a context, a timeout, a trace span, an event loop or a measurement."""
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
-        context = TaskContext(number, task, self._services.side.reports, lambda: interrupt.interrupted == number)
+        context = TaskContext(number, task, self._services.side_thread.reports, lambda: interrupt.interrupted == number)
         args, kwargs = call.bind(context)
         function = traced(call, task)
         if is_measured:
             self._meter.begin()
         try:
-            interrupt.set_timeout(call.timeout_s, call.interrupt)
+            interrupt.set_timeout(call.timeout_s, call.interrupt_foreign)
             if call.is_async:
                 return self.wait_for(self._interruptible(function(*args, **kwargs)))
             return function(*args, **kwargs)
         finally:
             if fork_guard.is_child:
                 fork_guard.exit_child()
-            self._services.table.starts[0] = 0.0
+            self._services.slot_table.starts[0] = 0.0
             if is_measured:
                 self._sample = self._meter.end(io_s=context.io_s)
-                call.pace.learn(self._sample, time.monotonic())
+                call.sampler.add_sample(self._sample, time.monotonic())
             context.end()
 
     def _run_batch(
@@ -274,7 +274,7 @@ class ProcessForm:
                     if fork_guard.is_child:
                         fork_guard.exit_child()  # before touching any shared state
                     interrupt.running = 0
-                outcome = values_of(call.handler, value, len(items))
+                outcome = batch_results(call.handler, value, len(items))
             except BaseException as error:
                 outcome = error
             sample, output = self._meter.end(io_s=batch.end()), self._capture.take()

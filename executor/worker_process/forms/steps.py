@@ -1,6 +1,6 @@
 """Wrappers that drive a coroutine step by step. A *step* is the code that runs between two suspensions.
 
-`Steps` only guards against forks, and `MeasuredSteps` also measures the coroutine. All coroutines of a loop share one
+`GuardedCoroutine` only guards against forks, and `MeasuredCoroutine` also measures. All coroutines of a loop share one
 thread, so the thread's CPU clock must be read around each step. A long step blocks all other coroutines.
 """
 
@@ -13,7 +13,7 @@ from quorate.executor.worker_process.fork_guard import ForkGuard
 from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
 
 
-class Steps:
+class GuardedCoroutine:
     """An awaitable that runs a coroutine without measuring it.
 
     If the coroutine calls `fork`, the child process exits at the end of that step, so that it cannot act as the worker.
@@ -28,7 +28,7 @@ class Steps:
     def __await__(self) -> Generator[Any, Any, Any]:
         return self
 
-    def __iter__(self) -> Steps:
+    def __iter__(self) -> GuardedCoroutine:
         return self
 
     def __next__(self) -> Any:
@@ -55,7 +55,7 @@ class Steps:
                 self._fork_guard.exit_child()
 
 
-class MeasuredSteps(Steps):
+class MeasuredCoroutine(GuardedCoroutine):
     """A wrapper that also reads the clocks around each step.
 
     `wall_s` is the time from the start of the first step to the end of the last. `longest_s` is the longest step,

@@ -20,12 +20,12 @@ from typing import Any
 
 from quorate.executor.ipc.task_fields import EXPIRES_MS, HANDLER, KIND, LEASE
 from quorate.executor.task import Sample
-from quorate.executor.worker_process.call_here import raise_in, withdraw_interrupt
+from quorate.executor.worker_process.call_here import raise_in_thread, withdraw_interrupt
 from quorate.executor.worker_process.calls import HandlerCall, Interrupt
 from quorate.executor.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS
 from quorate.executor.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.worker_process.reporting.meter import Meter
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced
 
@@ -55,7 +55,7 @@ class TaskThread:
     def __init__(
         self,
         row: int,
-        services: Services,
+        services: WorkerServices,
         inbox: TaskInbox,
         *,
         work: Callable[[TaskThread], None],
@@ -73,7 +73,7 @@ class TaskThread:
         self.interrupted: Interrupt | None = None
         self.interrupted_s = 0.0
         self._services, self._inbox, self._watch_timeouts = services, inbox, watch_timeouts
-        self._table, self._leases, self._lock = services.table, services.leases, inbox.lock
+        self._table, self._leases, self._lock = services.slot_table, services.leases, inbox.lock
         self._is_alone = False
         self._started_count = 0  # `TaskInbox.started_count` when the current task was assigned
         self._sample: Sample | None = None
@@ -103,11 +103,11 @@ class TaskThread:
         if self.interrupted is None:
             self.interrupted, self.interrupted_s = why, now_s
             if self.is_interruptible:
-                if self.call is not None and self.call.interrupt is not None:
+                if self.call is not None and self.call.interrupt_foreign is not None:
                     # A handler in Java or C cannot receive Python exceptions, and has its own function for this.
-                    self.call.interrupt(self._thread.ident or 0)
+                    self.call.interrupt_foreign(self._thread.ident or 0)
                 else:
-                    raise_in(self._thread.ident or 0, why)
+                    raise_in_thread(self._thread.ident or 0, why)
 
     def _allow_interrupts(self) -> None:
         """Allow interrupts in this thread, and raise one that has already arrived."""
@@ -159,14 +159,14 @@ class TaskThread:
         """Look up the handler, set its deadline, call it and return its value. Only some runs are measured."""
         services = self._services
         self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
-        context = TaskContext(number, task, services.side.reports, lambda: self.interrupted is not None)
+        context = TaskContext(number, task, services.side_thread.reports, lambda: self.interrupted is not None)
         args, kwargs = call.bind(context)
         function = traced(call, task)
         if task[LEASE] or task[EXPIRES_MS]:
             # Raises if the task has expired, or the node has lost its lease (its time-limited right to run the task).
             services.admit(self.row, task[LEASE], task[EXPIRES_MS])
-        call.pace.left -= 1  # counts down to the handler's next measured run
-        is_measured = call.pace.left <= 0
+        call.sampler.runs_until_sample -= 1
+        is_measured = call.sampler.runs_until_sample <= 0
         if call.timeout_s is not None:
             self.deadline_s = time.monotonic() + call.timeout_s
             self._watch_timeouts()
@@ -183,6 +183,6 @@ class TaskThread:
                 # The measurement is exact if no other task ran in the process at any point.
                 is_exact = self._is_alone and self._inbox.started_count == self._started_count
                 # The process's side thread measures how long threads wait for the GIL (`probe_s`).
-                self._sample = meter.end(io_s=context.io_s, probe_s=services.side.probe_s, exact=is_exact)
-                call.pace.learn(self._sample, time.monotonic())
+                self._sample = meter.end(io_s=context.io_s, probe_s=services.side_thread.probe_s, exact=is_exact)
+                call.sampler.add_sample(self._sample, time.monotonic())
             context.end()

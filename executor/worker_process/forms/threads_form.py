@@ -34,7 +34,7 @@ from quorate.executor.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.worker_process.forms.task_thread import TaskThread
 from quorate.executor.worker_process.reporting.meter import Meter
 from quorate.executor.worker_process.reporting.result_sender import ABANDON_S, FLUSH_BYTES
-from quorate.executor.worker_process.services import Services
+from quorate.executor.worker_process.services import WorkerServices
 
 TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing a timeout
 STALL_S = 0.002  # how long a task or an unsent result may wait for a brief task to end
@@ -50,13 +50,13 @@ class ThreadsForm:
     and `tick`.
     """
 
-    stuck = 0  # heartbeats report the task that is blocking the event loop, and this form has no such loop
+    blocking_task = 0  # this form has no event loop that a task could block
 
-    def __init__(self, services: Services, *, slots: int) -> None:
-        self._services, self._results, self._table = services, services.results, services.table
+    def __init__(self, services: WorkerServices, *, slots: int) -> None:
+        self._services, self._results, self._table = services, services.results, services.slot_table
         self._inbox = TaskInbox()
         self._lock, self._waiting = self._inbox.lock, self._inbox.waiting
-        self._calls = services.calls
+        self._resolver = services.resolver
         self._slots = slots
         self._threads: set[TaskThread] = set()
         self._parked: list[TaskThread] = []  # idle threads, reused last in, first out for warm caches
@@ -178,7 +178,7 @@ class ThreadsForm:
         if self._waiting and self._inbox.started_count == self._started_at_last_tick:
             for thread in self._threads:
                 if thread.is_brief and thread.call is not None:
-                    thread.call.pace.record_slow_run()
+                    thread.call.sampler.record_slow_run()
                     self._clear_brief(thread)
             self._wake_another()
         self._started_at_last_tick = self._inbox.started_count
@@ -190,7 +190,7 @@ class ThreadsForm:
         """Run tasks until this thread is surplus or abandoned."""
         meter = Meter(is_alone=False)
         # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
-        set_wait_listener(lambda is_waiting: self._services.side.post(["waits", thread.number, is_waiting]))
+        set_wait_listener(lambda is_waiting: self._services.side_thread.post(["waits", thread.number, is_waiting]))
         self._services.output.enter(thread.capture)
         work = self._wait_for_task(thread)
         while work is not None:
@@ -245,21 +245,21 @@ class ThreadsForm:
 
     def _is_next_brief(self) -> bool:
         _, task = self._waiting[0]
-        call = self._calls.peek(task[HANDLER], task[KIND])
-        return call is not None and call.pace.is_brief
+        call = self._resolver.peek(task[HANDLER], task[KIND])
+        return call is not None and call.sampler.is_brief
 
     def _start_stall_checks(self) -> None:
         """Make the side thread check every `STALL_S` that the brief tasks are making progress."""
         if not self._is_checking_stalls:
             self._is_checking_stalls = True
-            self._services.side.wake()
+            self._services.side_thread.wake()
 
     def _start_timeout_checks(self) -> None:
         """Make the side thread start checking timeouts."""
         with self._lock:
             was_checking, self._is_checking_timeouts = self._is_checking_timeouts, True
         if not was_checking:
-            self._services.side.wake()
+            self._services.side_thread.wake()
 
     def _finish_task(self, thread: TaskThread) -> NumberedTask | None:
         """Free the slot of the thread's finished task. Return its next task, or `None` if it must wait for one.
@@ -273,7 +273,7 @@ class ThreadsForm:
             self._release_slot(thread)
             if was_brief and self._waiting and self._is_next_brief():
                 self._start_stall_checks()
-                if self._results.held_bytes <= FLUSH_BYTES:
+                if self._results.unsent_bytes <= FLUSH_BYTES:
                     # Leave the next task if another thread is running a brief one, or if the pool must shrink.
                     may_continue = not self._brief_count and len(self._threads) <= self._slots
                     return self._assign(thread, is_brief=True) if may_continue else None

@@ -17,7 +17,7 @@ class InvalidResults(InvalidCall):
     """The handler's return value does not say what became of each task."""
 
 
-def values_of(name: str, returned: object, count: int) -> Sequence[object]:
+def batch_results(name: str, returned: object, count: int) -> Sequence[object]:
     """Return the result or exception of each of `count` tasks. Raises `InvalidResults`."""
     if returned is None:
         return [None] * count

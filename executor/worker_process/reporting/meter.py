@@ -1,7 +1,7 @@
 """Measures a run's time and memory growth by reading clocks before and after it, on the thread that runs it.
 
-A reading takes 10 to 15 µs at each end, so short handlers are only sampled (`Pace`). Wall time that is neither CPU time
-nor spent waiting for a core counts as blocked: I/O, locks and sleep.
+A reading takes 10 to 15 µs at each end, so short handlers are only sampled (`TimingSampler`). Wall time that is neither
+CPU time nor spent waiting for a core counts as blocked: I/O, locks and sleep.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from quorate.executor.worker_process.reporting.thread_clocks import Clocks, Thre
 if sys.platform != "win32":  # Windows runs only handler tests, which do not need `resource`
     import resource
 
-# The sampling rates. `Pace` describes how they are chosen.
-ALWAYS_COUNT = 64  # this many first runs are all measured, so that the node soon knows whether the handler is slow
-LIGHT_S, LIGHT_EVERY = 500e-6, 4  # keeps the overhead under 4%
-BRIEF_S, BRIEF_EVERY = 50e-6, 16
-OFTEN_S, SELDOM_EVERY = 0.010, 64
+# A stride of n means that one run in n is measured. `TimingSampler` describes how it is chosen.
+WARMUP_RUNS = 64  # this many first runs are all measured, so that the node soon knows whether the handler is slow
+SHORT_RUN_S, SHORT_RUN_STRIDE = 500e-6, 4  # keeps the overhead under 4%
+VERY_SHORT_RUN_S, VERY_SHORT_RUN_STRIDE = 50e-6, 16
+FREQUENT_SAMPLES_S, FREQUENT_RUN_STRIDE = 0.010, 64
 
 MEAN_WEIGHT = 0.2  # the weight of the newest sample in the moving average
 RECHECK_COUNT = 16  # after an unexpectedly slow run, this many runs are all measured
@@ -29,25 +29,24 @@ MINIMUM_GROWTH = 1.02  # the remembered minimum run time grows by this factor pe
 _PAGE_BYTES = mmap.PAGESIZE
 
 
-class Pace:
+class TimingSampler:
     """Decides which runs of a handler are measured, and predicts whether its next run will be very short.
 
-    The first `ALWAYS_COUNT` runs are all measured. After that, the rate depends on the mean run time:
+    The first `WARMUP_RUNS` runs are all measured. After that, the rate depends on the mean run time:
 
-    - From `LIGHT_S` up, every run is measured.
-    - From `BRIEF_S` to `LIGHT_S`, one run in `LIGHT_EVERY` is measured.
-    - Below `BRIEF_S`, one run in `BRIEF_EVERY` is measured. If the last two samples were less than `OFTEN_S` apart,
-      the rate drops to one in `SELDOM_EVERY`.
+    - From `SHORT_RUN_S` up, every run is measured.
+    - From `VERY_SHORT_RUN_S` to `SHORT_RUN_S`, one run in `SHORT_RUN_STRIDE` is measured.
+    - Below `VERY_SHORT_RUN_S`, one run in `VERY_SHORT_RUN_STRIDE` is measured. If the last two samples were less than
+      `FREQUENT_SAMPLES_S` apart, the rate drops to one in `FREQUENT_RUN_STRIDE`.
 
     Attributes:
-        left: The number of runs until the next measurement. The caller decrements it before each run, and measures the
-            run that takes it to 0.
+        runs_until_sample: The caller decrements this before each run, and measures the run that takes it to 0.
         is_brief: Whether a run is expected to cost less than a thread switch, so that a threaded worker need not wake
             another thread for the next task. Unlike the sampling rate, this compares the fastest recent run with
-            `BRIEF_S`, because contention between threads inflates the mean.
+            `VERY_SHORT_RUN_S`, because contention between threads inflates the mean.
     """
 
-    __slots__ = ("_count", "_last_sample_s", "_mean_s", "_min_s", "is_brief", "left")
+    __slots__ = ("_count", "_last_sample_s", "_mean_s", "_min_s", "is_brief", "runs_until_sample")
 
     def __init__(self) -> None:
         self._count = 0
@@ -55,31 +54,31 @@ class Pace:
         self._min_s = math.inf
         self._last_sample_s = -math.inf
         self.is_brief = False
-        self.left = 1
+        self.runs_until_sample = 1
 
     def record_slow_run(self) -> None:
         """Record that a run was unexpectedly slow, and clear `is_brief` for at least `RECHECK_COUNT` measured runs."""
-        self._count = ALWAYS_COUNT - RECHECK_COUNT  # every run is measured until the count is `ALWAYS_COUNT` again
+        self._count = WARMUP_RUNS - RECHECK_COUNT  # every run is measured until the count is `WARMUP_RUNS` again
         self._min_s = math.inf
-        self.left = 1
+        self.runs_until_sample = 1
         self.is_brief = False
 
-    def learn(self, sample: Sample, now_s: float) -> None:
+    def add_sample(self, sample: Sample, now_s: float) -> None:
         """Add a sample, excluding its wait for a core, and set the number of tasks until the next measurement."""
         run_s = sample.wall_s - sample.run_queue_s
         self._count += 1
         mean_s = run_s if self._mean_s is None else self._mean_s + MEAN_WEIGHT * (run_s - self._mean_s)
         self._mean_s = mean_s
         self._min_s = min(run_s, self._min_s * MINIMUM_GROWTH)
-        self.is_brief = self._count >= ALWAYS_COUNT and self._min_s < BRIEF_S
-        is_frequent = now_s - self._last_sample_s < OFTEN_S
+        self.is_brief = self._count >= WARMUP_RUNS and self._min_s < VERY_SHORT_RUN_S
+        is_frequent = now_s - self._last_sample_s < FREQUENT_SAMPLES_S
         self._last_sample_s = now_s
-        if self._count < ALWAYS_COUNT or mean_s >= LIGHT_S:
-            self.left = 1
-        elif mean_s >= BRIEF_S:
-            self.left = LIGHT_EVERY
+        if self._count < WARMUP_RUNS or mean_s >= SHORT_RUN_S:
+            self.runs_until_sample = 1
+        elif mean_s >= VERY_SHORT_RUN_S:
+            self.runs_until_sample = SHORT_RUN_STRIDE
         else:
-            self.left = SELDOM_EVERY if is_frequent else BRIEF_EVERY
+            self.runs_until_sample = FREQUENT_RUN_STRIDE if is_frequent else VERY_SHORT_RUN_STRIDE
 
 
 def rss_bytes() -> int:

@@ -76,19 +76,19 @@ class Capture:
 class Output:
     """Routes text to the current capture.
 
-    `everywhere` is the capture for all threads, in a process that runs one task at a time. If `lines` is `None`, task
+    `process_capture` is the capture for all threads, in a process that runs one task at a time. If `lines` is `None`, task
     output is not written to the node's log.
     """
 
     def __init__(self, lines: TaskLines | None = None) -> None:
-        self.everywhere: Capture | None = None
+        self.process_capture: Capture | None = None
         self.lines = lines
         self.is_removed = False  # whether `remove` has restored the real streams
         self._current: ContextVar[Capture | None] = ContextVar("quorate_task_output", default=None)
         self._real: tuple[TextIO, TextIO] | None = None
 
     def capture(self) -> Capture:
-        """Create a capture. It receives output once it is passed to `enter` or assigned to `everywhere`."""
+        """Create a capture. It receives output once it is passed to `enter` or assigned to `process_capture`."""
         return Capture(self.lines)
 
     def enter(self, capture: Capture | None) -> None:
@@ -97,14 +97,14 @@ class Output:
 
     @property
     def current(self) -> Capture | None:
-        return self._current.get() or self.everywhere
+        return self._current.get() or self.process_capture
 
     def write(self, text: str) -> None:
         capture = self.current
         if capture is not None:
             capture.print(text)
         else:
-            self.write_outside(text)
+            self.write_to_real_stderr(text)
 
     def keep(self, text: str) -> None:
         """Add text to the current capture without logging it."""
@@ -112,7 +112,7 @@ class Output:
         if capture is not None and not self.is_removed:
             capture.keep(text)
 
-    def write_outside(self, text: str) -> None:
+    def write_to_real_stderr(self, text: str) -> None:
         """Write text unchanged to the real stderr."""
         if self._real is not None:
             _, stderr = self._real

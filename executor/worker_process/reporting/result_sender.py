@@ -33,7 +33,7 @@ from quorate.executor.worker_process.calls import (
 )
 from quorate.executor.worker_process.reporting.failure_reports import FailureReports
 
-FLUSH_BYTES = 1_000_000  # callers flush when `held_bytes` exceeds this
+FLUSH_BYTES = 1_000_000  # callers flush when `unsent_bytes` exceeds this
 FRAME_RESULT_BYTES = 4_000_000  # result and output bytes per frame, far below the frame size limit
 ROW_TEXT_BYTES = 20_000  # rough bound on the error, traceback and output of one result row
 ABANDON_S = 5.0  # a task that is still running this long after its interrupt is abandoned
@@ -50,7 +50,7 @@ class ResultSender:
         ended: The result rows of all other tasks that have ended.
         abandoned: The result rows of abandoned tasks, whose code is still running.
         stopped: The numbers of abandoned tasks whose code has since ended.
-        held_bytes: The approximate size of the unsent results.
+        unsent_bytes: The approximate size of the unsent results.
     """
 
     def __init__(self, data: socket.socket, failures: FailureReports) -> None:
@@ -59,7 +59,7 @@ class ResultSender:
         self.ended: list[list[Any]] = []
         self.abandoned: list[list[Any]] = []
         self.stopped: list[int] = []
-        self.held_bytes = 0
+        self.unsent_bytes = 0
         self._socket, self.failures = data, failures
         self._lock = threading.Lock()
         self._pid = os.getpid()
@@ -78,7 +78,7 @@ class ResultSender:
     ) -> None:
         """Add a result row, for any outcome other than a success without a result or output."""
         # Count the one part that can be large: the result, or a failure's arguments for the next attempt.
-        self.held_bytes += len(result or (fault and fault.next_arguments) or b"")
+        self.unsent_bytes += len(result or (fault and fault.next_arguments) or b"")
         fields = None if sample is None else list(sample)
         self.ended.append([number, status.value, result, error, trace, fields, output, fault])
 
@@ -157,7 +157,7 @@ class ResultSender:
             del self.samples[: len(samples)]
             frames = encode_frame(["done", numbers, samples])
         frames = self._send_rows("ended", self.ended, frames)
-        self.held_bytes = 0
+        self.unsent_bytes = 0
         frames = self._send_rows("abandoned", self.abandoned, frames)
         if stopped:
             frames += encode_frame(["stopped", stopped])

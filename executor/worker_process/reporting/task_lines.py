@@ -11,7 +11,7 @@ import logging
 import os
 
 from quorate.executor.task import LogForm
-from quorate.executor.text.log_lines import LoggedTask, lines_of
+from quorate.executor.text.log_lines import LoggedTask, log_formatter
 from quorate.executor.text.printable import printable_json
 
 STDERR = 2
@@ -21,7 +21,7 @@ class TaskLines:
     """Writes lines in the node's log format: text or JSON."""
 
     def __init__(self, form: LogForm) -> None:
-        self.formatter = lines_of(form)
+        self.formatter = log_formatter(form)
 
     def printed(self, line: str, task: LoggedTask | None) -> None:
         """Write a line that a handler printed, as an INFO record. Empty lines are dropped."""

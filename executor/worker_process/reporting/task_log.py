@@ -8,8 +8,8 @@ A record can go to three places, all reached through `Output`:
 
 - `Output.keep` adds it to the output that is stored with the running task, if there is one.
 - `Output.lines` formats it and writes it to the node's log. It is None if task output should not appear there.
-- `Output.write_outside` writes it unchanged to the real stderr. This is for records in a custom format, and for records
-  from outside a task while `lines` is None.
+- `Output.write_to_real_stderr` writes it unchanged. This is for records in a custom format, and for records from
+  outside a task while `lines` is None.
 
 The worker has replaced `sys.stdout` and `sys.stderr` with `OutputStream` objects, which capture what a task prints. In
 this module, "handler" always means a `logging.Handler`.
@@ -43,11 +43,11 @@ class TaskLog(logging.Handler):
             if output.lines is not None:
                 output.lines.logged(record, None if task is None else task.name)
             elif task is None:
-                output.write_outside(text)
+                output.write_to_real_stderr(text)
         except Exception:
             self.handleError(record)
 
-    def join(self) -> None:
+    def install(self) -> None:
         """Install log capture alongside the application's logging configuration.
 
         Call this again after any code that may have changed that configuration.
@@ -89,7 +89,7 @@ class _PassThroughStream(io.TextIOBase):
         is_outside_task = self._output.current is None
         logs_task_output = self._output.lines is not None
         if is_outside_task or logs_task_output:
-            self._output.write_outside(text)
+            self._output.write_to_real_stderr(text)
         return len(text)
 
 

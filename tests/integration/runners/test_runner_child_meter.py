@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Sample
-from quorate.executor.worker_process.reporting.meter import ALWAYS_COUNT, BRIEF_EVERY, SELDOM_EVERY
+from quorate.executor.worker_process.reporting.meter import FREQUENT_RUN_STRIDE, VERY_SHORT_RUN_STRIDE, WARMUP_RUNS
 from tests.integration.runners.runner_driver import Runner, await_file
 
 pytestmark = pytest.mark.integration
@@ -138,6 +138,9 @@ def test_a_brief_handler_is_measured_at_first_and_then_sampled(start_runner: Cal
     for number in numbers:
         runner.outcome(number)
     measured = [number for number in numbers if number in runner.samples]
-    assert measured[:ALWAYS_COUNT] == numbers[:ALWAYS_COUNT]
-    assert {later - earlier for earlier, later in pairwise(measured[ALWAYS_COUNT - 1 :])} <= {BRIEF_EVERY, SELDOM_EVERY}
-    assert len(measured) > ALWAYS_COUNT
+    assert measured[:WARMUP_RUNS] == numbers[:WARMUP_RUNS]
+    assert {later - earlier for earlier, later in pairwise(measured[WARMUP_RUNS - 1 :])} <= {
+        VERY_SHORT_RUN_STRIDE,
+        FREQUENT_RUN_STRIDE,
+    }
+    assert len(measured) > WARMUP_RUNS

@@ -16,7 +16,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.task import OutputView
 from quorate.executor.task import LogForm
-from quorate.executor.text.log_lines import lines_of
+from quorate.executor.text.log_lines import log_formatter
 from quorate.executor.worker_process.reporting.task_lines import TaskLines
 from quorate.testing import in_memory
 
@@ -71,8 +71,8 @@ def test_no_command_prints_past_the_escaping() -> None:
 
 def test_log_lines_escape_control_characters_also_in_tracebacks() -> None:
     record = logging.makeLogRecord({"msg": RAW, "exc_info": (ValueError, ValueError(RAW), None)})
-    assert lines_of(LogForm.TEXT).format(record).endswith(f"{ESCAPED}\nValueError: {ESCAPED}")
-    line = lines_of(LogForm.JSON).format(record)
+    assert log_formatter(LogForm.TEXT).format(record).endswith(f"{ESCAPED}\nValueError: {ESCAPED}")
+    line = log_formatter(LogForm.JSON).format(record)
     assert line.isprintable()
     assert json.loads(line)["message"] == RAW
 

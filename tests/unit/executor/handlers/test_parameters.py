@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.executor.handlers.parameters import misfit, parameters_of
+from quorate.executor.handlers.parameters import describe_parameters, misfit
 
 pytestmark = pytest.mark.unit
 
@@ -39,7 +39,7 @@ FUNCTIONS = [plain, by_place, by_name, places_only, nothing]
     ],
 )
 def test_a_signature_as_text_has_no_context_and_no_types(function: Callable[..., Any], text: str) -> None:
-    assert parameters_of(function) == text
+    assert describe_parameters(function) == text
 
 
 @given(st.sampled_from(FUNCTIONS), st.integers(0, 4), st.sets(st.sampled_from("abcdex")))
@@ -51,7 +51,7 @@ def test_a_call_fits_the_text_if_it_fits_the_function(
         fits = True
     except TypeError:
         fits = False
-    assert (misfit(parameters_of(function), positional, sorted(names)) is None) is fits
+    assert (misfit(describe_parameters(function), positional, sorted(names)) is None) is fits
 
 
 def test_a_wrapper_that_gives_an_argument_itself_is_not_taken_for_what_it_wraps() -> None:
@@ -65,7 +65,7 @@ def test_a_wrapper_that_gives_an_argument_itself_is_not_taken_for_what_it_wraps(
     @with_session
     def pay(session: str, order: int) -> None: ...
 
-    assert misfit(parameters_of(pay), 1, ()) is None
+    assert misfit(describe_parameters(pay), 1, ()) is None
 
 
 @pytest.mark.parametrize("text", [None, "a b=c, **", "later: a new form"])

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from quorate.executor.worker_process.fork_guard import ForkGuard
-from quorate.executor.worker_process.forms.steps import MeasuredSteps
+from quorate.executor.worker_process.forms.steps import MeasuredCoroutine
 from quorate.executor.worker_process.reporting.thread_clocks import Clocks, ThreadClocks
 from tests.timing import assert_fast_once
 
@@ -59,8 +59,8 @@ async def wait_in_the_loop() -> str:
     return "done"
 
 
-def measure(coroutine: Coroutine[Any, Any, str]) -> MeasuredSteps:
-    steps = MeasuredSteps(coroutine, ORIGIN, TornClocks())
+def measure(coroutine: Coroutine[Any, Any, str]) -> MeasuredCoroutine:
+    steps = MeasuredCoroutine(coroutine, ORIGIN, TornClocks())
 
     async def run() -> object:
         return await steps
