@@ -489,7 +489,7 @@ class Executor:
             self._remote_workers = RemoteWorkers(
                 owner.versions, owner.sources, owner.scheduler, owner.dispatch, owner.supervisor
             )
-            owner.on_tick = self._remote_workers.look
+            owner.on_tick = self._remote_workers.tick
         return self._remote_workers
 
     # Functions.

@@ -197,7 +197,7 @@ class RemoteRunner(Runner):
                 self.session.end()
 
     def receive(self, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
-        """Handle a message. `rows` are the task results in it, as converted by `read_ends`."""
+        """Handle a message. `rows` are the task results in it, as converted by `read_task_ends`."""
         self.session.message_arrived(now)
         match message.WhichOneof("word"):
             case "ended":

@@ -25,7 +25,7 @@ from quorate.executor.handlers.source import Kind, Source
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.remote_workers.remote_runner import RemoteRunner
 from quorate.executor.remote_workers.remote_session import RETURN_S, SessionState
-from quorate.executor.remote_workers.wire import PROTOCOL, read_ends, read_handlers
+from quorate.executor.remote_workers.wire import PROTOCOL, read_handlers, read_task_ends
 from quorate.executor.remote_workers.worker_stream import WorkerStream
 from quorate.executor.runners.messages import ResultRow, WorkerReady
 from quorate.executor.runners.supervisor import RunnerSupervisor
@@ -65,7 +65,7 @@ class RemoteWorkers:
             self.admit(handler)
         runner = self._runners.get(hello.session)
         if runner is None:
-            source = source_of(handlers)
+            source = source_for_handlers(handlers)
             if self._versions.is_disabled(source.name):
                 raise ExecutorError(f"the source '{source.name}' is disabled on this node")
             self._sources.add(source, now)
@@ -82,7 +82,7 @@ class RemoteWorkers:
         self._forward_messages(runner)
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
-        """Handle a message, unless its stream is closed. `rows` are its results, as converted by `read_ends`."""
+        """Handle a message, unless its stream is closed. `rows` are its results, as converted by `read_task_ends`."""
         runner = self._runner_of.get(stream)
         if runner is not None and stream.is_open:
             runner.receive(message, rows, now)
@@ -97,7 +97,7 @@ class RemoteWorkers:
             runner.stream_ended(stream, now)
             self._apply_session_state(runner, now)
 
-    def look(self, now: float) -> None:
+    def tick(self, now: float) -> None:
         """Do the periodic checks: release sources that have no workers left, and apply each worker's timeouts."""
         for source in [source for source in self._possibly_empty_sources if not self._has_runner(source)]:
             self._possibly_empty_sources.discard(source)
@@ -125,7 +125,7 @@ class RemoteWorkers:
         runner.received.clear()
 
 
-def source_of(handlers: tuple[Handler, ...]) -> Source:
+def source_for_handlers(handlers: tuple[Handler, ...]) -> Source:
     """Return the source that is shared by all workers with these handler names and versions.
 
     A different set of handlers is a separate source, not a new version, because both exist during a rolling upgrade. A
@@ -155,7 +155,7 @@ class OwnerThreadPortal:
 
         Raises `ExecutorError` if the executor has stopped.
         """
-        rows = read_ends(message.ended.tasks)  # converted here to keep the work off the owner thread
+        rows = read_task_ends(message.ended.tasks)  # converted here to keep the work off the owner thread
 
         def receive() -> None:
             queue_capacity.release()

@@ -205,7 +205,7 @@ def run_message(
 # Results from a worker.
 
 
-def read_ends(ends: Iterable[pb.TaskEnd]) -> list[ResultRow]:
+def read_task_ends(ends: Iterable[pb.TaskEnd]) -> list[ResultRow]:
     """Convert results to the rows that a worker process sends. Tasks that never started have the status `RETURNED`."""
     return [_read_end(end) for end in ends]
 

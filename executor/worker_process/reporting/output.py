@@ -76,8 +76,8 @@ class Capture:
 class Output:
     """Routes text to the current capture.
 
-    `process_capture` is the capture for all threads, in a process that runs one task at a time. If `lines` is `None`, task
-    output is not written to the node's log.
+    `process_capture` is the capture for all threads, in a process that runs one task at a time. If `lines` is `None`,
+    task output is not written to the node's log.
     """
 
     def __init__(self, lines: TaskLines | None = None) -> None:

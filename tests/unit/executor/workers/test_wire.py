@@ -7,7 +7,7 @@ import pytest
 from quorate.executor import CheckTerms, CheckWhen, Guarantee, Handler, HandlerError, Lane, Retry, Status, Task
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX, lost_value
 from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers.wire import as_messages, handler_terms, read_ends, read_handlers, run_message
+from quorate.executor.remote_workers.wire import as_messages, handler_terms, read_handlers, read_task_ends, run_message
 from quorate.executor.runners.messages import TasksDone, TasksEnded, TasksRecalled, parse_message
 
 pytestmark = pytest.mark.unit
@@ -59,7 +59,7 @@ def test_when_a_task_expires_is_told_from_the_last_beat_on_and_no_clock_is_compa
     first, second = run_message(7, tasks, [None, None], heartbeat_arrived_s=1_700_000_000.0).run.tasks
     assert first.expires_in_s == 2.5
     assert not second.HasField("expires_in_s")
-    (message,) = as_messages(read_ends([pb.TaskEnd(number=7, status=pb.TaskEnd.EXPIRED, error="late")]), {7})
+    (message,) = as_messages(read_task_ends([pb.TaskEnd(number=7, status=pb.TaskEnd.EXPIRED, error="late")]), {7})
     said = parse_message(message)
     assert isinstance(said, TasksEnded)
     assert said.rows[0][:4] == [7, "expired", None, "late"]
@@ -74,7 +74,7 @@ def test_answers_become_what_a_runner_process_would_say() -> None:
         pb.TaskEnd(number=5, status=pb.TaskEnd.RETURNED),
         pb.TaskEnd(number=6, status=pb.TaskEnd.DIED, error="segfault"),
     ]
-    done, ended, recalled = map(parse_message, as_messages(read_ends(ends), {4}))
+    done, ended, recalled = map(parse_message, as_messages(read_task_ends(ends), {4}))
     assert isinstance(done, TasksDone)
     assert done.numbers == [1, 2]
     assert [row[:2] for row in done.samples] == [[1, 0.5]]
@@ -92,7 +92,7 @@ def test_whatever_a_worker_says_of_an_end_can_be_read() -> None:
         pb.TaskEnd(number=5, status=pb.TaskEnd.FAILED, retry_after_s=float("nan"), error_classes=["c"] * 100),
         pb.TaskEnd(number=6, answer="maybe", why="w" * 10_000),
     ]
-    messages = as_messages(read_ends(ends), set())
+    messages = as_messages(read_task_ends(ends), set())
     rows = {row[0]: row for said in map(parse_message, messages) if isinstance(said, TasksEnded) for row in said.rows}
     assert (rows[1][1], rows[2][1]) == (Status.FAILED.value, Status.DONE.value)
     assert "more than 900000 bytes" in (lost_value(rows[2][2]) or "")
@@ -101,5 +101,5 @@ def test_whatever_a_worker_says_of_an_end_can_be_read() -> None:
 
 
 def test_an_oversized_result_does_not_hide_an_unknown_status() -> None:
-    [row] = read_ends([pb.TaskEnd(number=1, status=99, result=bytes(PAYLOAD_BYTES_MAX + 1))])
+    [row] = read_task_ends([pb.TaskEnd(number=1, status=99, result=bytes(PAYLOAD_BYTES_MAX + 1))])
     assert row[1] == Status.FAILED.value

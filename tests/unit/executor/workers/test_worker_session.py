@@ -7,7 +7,7 @@ import pytest
 from quorate.executor import Answer, CheckResult, Fault, Handler, Outcome, Status, Task, encode_value
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers.wire import end_message, handler_terms, read_ends, read_handlers, run_message
+from quorate.executor.remote_workers.wire import end_message, handler_terms, read_handlers, read_task_ends, run_message
 from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
 
 pytestmark = pytest.mark.unit
@@ -144,7 +144,7 @@ def test_what_celery_tasks_need_reaches_a_remote_worker_and_returns(session: Wor
     assert isinstance(instruction, RunTasks)
     assert [(task.answered, task.metadata) for task in instruction.tasks] == [(1, b"headers")]
     retries = [Fault(["E"], 2.0, next_arguments=data) for data in (b"next", b"x" * (PAYLOAD_BYTES_MAX + 1))]
-    rows = read_ends(end_message(13, Outcome(3, 7, Status.FAILED, fault=fault)) for fault in retries)
+    rows = read_task_ends(end_message(13, Outcome(3, 7, Status.FAILED, fault=fault)) for fault in retries)
     assert [row[-1] for row in rows] == [[["E"], 2.0, False, b"next"], [["E"], 2.0, True, None]]
 
 
