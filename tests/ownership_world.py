@@ -52,7 +52,7 @@ class World:
         return {name: len(each.grants) for name, each in self.holdings.items()}
 
     def epochs(self) -> list[int]:
-        return [each.epoch for each in self.table.state.numbers]
+        return [each.epoch for each in self.table.state.ownerships]
 
     def clean(self) -> list[bool]:
-        return [each.is_clean for each in self.table.state.numbers]
+        return [each.is_clean for each in self.table.state.ownerships]

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
-from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, refuse_filter
+from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, validate_filter
 from quorate.cluster.engine.outcomes.last_failure import with_last_failure
 from quorate.cluster.engine.tables.schedules import SchedulesTable
 from quorate.cluster.testing.memory_dead import MemoryDead
@@ -149,7 +149,7 @@ class MemoryCluster(MemoryQueues):
 
     def history(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Search the history, which is encoded as one Kafka record at offset 0. A cursor is "OFFSET:RUNS_LEFT"."""
-        refuse_filter(chosen)
+        validate_filter(chosen)
         position, runs = parse_cursor(cursor), self.tasks.ended_runs
         search = HistorySearch(chosen=chosen, limit=max(1, limit))
         if runs:

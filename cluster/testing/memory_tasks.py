@@ -23,7 +23,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked
+from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import CancelsChanged, CheckAnswered, RecordsArrived, RunsEnded, RunsSucceeded
 from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, describe_end, retry_record
@@ -32,7 +32,7 @@ from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResu
 from quorate.cluster.engine.life.record_sorter import RecordSorter
 from quorate.cluster.engine.life.retry_record import RetryPlanner, last_error, last_traceback, ordinary_failures_of
 from quorate.cluster.engine.life.terms import HandlerTerms
-from quorate.cluster.engine.members.call_check import refuse_call
+from quorate.cluster.engine.members.call_check import call_refusal
 from quorate.cluster.engine.outcomes.claim_status import claimed_status
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
@@ -102,9 +102,9 @@ class MemoryTasks:
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
-        # `unwanted` and `rules` are callables. Here they return no cancelled keys and no operator rules.
+        # `cancelling` and `rules` are callables. Here they return no cancelled keys and no operator rules.
         self._sorter = RecordSorter(
-            HandlerTerms(handlers), claimed=frozenset(), unwanted=frozenset, rules=OperatorRules
+            HandlerTerms(handlers), claimed=frozenset(), cancelling=frozenset, rules=OperatorRules
         )
         self.unfinished: dict[int, StoredTask] = {}
         self._deliveries: dict[int, Delivery] = {}  # the attempts in progress, by key
@@ -134,7 +134,7 @@ class MemoryTasks:
         refused = refuse_names(handler, priority, self._handlers.keys())
         if refused is not None:
             return refused
-        mismatch = refuse_call(handler, {self._handlers[handler].parameters}, call, unsure)
+        mismatch = call_refusal(handler, {self._handlers[handler].parameters}, call, unsure)
         return None if mismatch is None else Submitted(key=0, error=mismatch, code="invalid")
 
     def submit(self, task: NewTask) -> Submitted:
@@ -437,7 +437,7 @@ class MemoryTasks:
         if key in self._deliveries:
             self._deliveries[key].handle(CancelsChanged(keys=self._cancelling))
         started: dict[int, int] = {}  # the tasks that nodes report as started; here the claims already show them all
-        if may_be_marked(before, started, _this_node):  # the task is not running, so record it as cancelled now
+        if can_mark_cancelled(before, started, _this_node):  # the task is not running, so record it as cancelled now
             self._ledger.perform(operations.cancel([key]))
             self._remove_if_finished(key)
         return decide_answer(self._ledger_facts(key), started, _this_node, silent_nodes=(), attempt=before.attempt)

@@ -9,7 +9,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked, silent
+from quorate.cluster.engine.cancels.cancel_answer import (
+    LedgerFacts,
+    can_mark_cancelled,
+    decide_answer,
+    unacknowledged_sessions,
+)
 from quorate.cluster.engine.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks
 from quorate.cluster.engine.life.claimed_task import State
 from quorate.cluster.engine.life.events import CancelsChanged
@@ -128,7 +133,7 @@ class Cancelling:
 
     def _await(self, key: int, number: int, before: LedgerFacts, until: float) -> None:
         sessions = [one for one, session in self.ledger.machine.sessions.items() if session.open]
-        left = silent(self.ledger.cancels.state, number, sessions[1:])  # the first is the leader's own
+        left = unacknowledged_sessions(self.ledger.cancels.state, number, sessions[1:])  # the first is the leader's own
         if left and self.world.now < until:
             at = self.world.now + self.world.rng.uniform(0, 0.2)
             self.world.schedule(lambda: self._await(key, number, before, until), at)
@@ -137,7 +142,7 @@ class Cancelling:
         begun, then = self.ledger.cancels.state.started, self._known(key)
 
         def mark() -> None:
-            if not left and may_be_marked(then, begun, self._session_state):
+            if not left and can_mark_cancelled(then, begun, self._session_state):
                 self.ledger.decide(operations.cancel([key]))
                 if then.attempt:
                     self.tried.add(key)

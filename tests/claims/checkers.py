@@ -46,7 +46,7 @@ class Deliveries:
         if self._ledger is None or record.task.key in self._ledger.executed:
             return True
         claim = self._ledger.claims.get(record.task.key)
-        return claim is not None and decide_claim(claim, record.after, True) is ClaimKind.STALE
+        return claim is not None and decide_claim(claim, record.failed_attempt, True) is ClaimKind.STALE
 
 
 class Witness:

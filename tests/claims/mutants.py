@@ -182,7 +182,7 @@ def _mark_whatever_has_no_claim(known: LedgerFacts, begun: Mapping[int, int], wh
 
 
 def _begin_unwanted(self: Steps, task: ClaimedTask) -> None:
-    task.is_unwanted = False
+    task.is_being_cancelled = False
     _run(self, task)
 
 
@@ -201,7 +201,7 @@ def _deaths_are_not_counted(self: RunRules, task: ClaimedTask) -> None:
 
 def _claim_suspects_together(self: Steps, task: ClaimedTask) -> None:
     task.state = State.CLAIMING
-    self.out.claims.append((task.key, task.record.after))
+    self.out.claims.append((task.key, task.record.failed_attempt))
 
 
 MUTANTS: dict[str, Mutant] = {
@@ -226,9 +226,9 @@ MUTANTS: dict[str, Mutant] = {
     "claims-of-closed-sessions": _mutant(NodeEvents, "session_opened", _claims_of_closed_sessions),
 }
 CANCELLATION_MUTANTS: dict[str, Mutant] = {
-    "marked-before-all-have-looked": _mutant(cancelling, "silent", _nobody_is_silent),
+    "marked-before-all-have-looked": _mutant(cancelling, "unacknowledged_sessions", _nobody_is_silent),
     "looked-while-it-runs": _mutant(CancelledTasks, "report", _looked_at_once),
-    "marked-though-it-had-begun": _mutant(cancelling, "may_be_marked", _mark_whatever_has_no_claim),
+    "marked-though-it-had-begun": _mutant(cancelling, "can_mark_cancelled", _mark_whatever_has_no_claim),
     "unwanted-begins": _mutant(Steps, "run", _begin_unwanted),
     "interrupted-and-not-named": _mutant(CancelledTasks, "ended", _forget_that_it_had_begun),
 }

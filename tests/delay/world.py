@@ -111,7 +111,7 @@ class Node:
                 tasks=LANE,
                 queue=lambda delayed: QUEUE,
                 tier=tier_topic,
-                room=lambda queue, wanted: world.rng.randint(0, min(wanted, world.room)),
+                local_capacity=lambda queue, wanted: world.rng.randint(0, min(wanted, world.room)),
                 dead=lambda reason, value: (DEAD, reason.encode() + b" " + value),
             ),
             executed=lambda keys: [key in world.executed for key in keys],

@@ -78,7 +78,7 @@ def test_an_epoch_has_one_owner_and_ownership_converges(history: list[tuple[str,
         assert not held & ended
         ended |= {(number, grant.epoch) for number, grant in before.items()} - held
         assert all(holders.setdefault(each, node.session) == node.session for each in held)
-        for number, each in enumerate(world.table.state.numbers):
+        for number, each in enumerate(world.table.state.ownerships):
             if each.is_clean and each.session:  # then the previous owner has stopped reading
                 previous = [one.grants[number].epoch for one in world.holdings.values() if number in one.grants]
                 assert each.epoch - 1 not in previous

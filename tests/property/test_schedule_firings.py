@@ -119,7 +119,7 @@ def test_each_fire_time_is_one_task_whoever_leads(seed: int) -> None:
 def times_until(state: ScheduleState) -> list[int]:
     found = []
     for time_ms in fire_times_of(state).after(0 if state.schedule.at_ms else state.added_ms):
-        if time_ms > state.decided_ms:
+        if time_ms > state.decided_through_ms:
             break
         found.append(time_ms)
     return found

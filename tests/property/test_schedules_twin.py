@@ -56,7 +56,7 @@ steps = st.one_of(
 @dataclass
 class Naive:
     schedule: Schedule
-    decided_ms: int
+    decided_through_ms: int
     is_paused: bool = False
     fired: list[Firing] = field(default_factory=list)
     stored: list[Firing] = field(default_factory=list)  # in the order in which that was told
@@ -91,9 +91,9 @@ class Drawn:
                     who="",
                     added_ms=0,
                     changed_ms=0,
-                    decided_ms=0,
+                    decided_through_ms=0,
                 )
-                first_ms = known.decided_ms + 1
+                first_ms = known.decided_through_ms + 1
                 firings = [Firing(first_ms + n, self.key()) for n in range(step.number)]
                 command = fire(known, first_ms + 5, firings, Skipped(first_ms, first_ms + 1, "misfire"))
                 if step.verb == "stale":
@@ -126,7 +126,7 @@ def expected(naive: dict[str, Naive], step: Step, command: list[Any], now_ms: in
         else:
             before, one.schedule = one.schedule, told
             if any(getattr(before, name) != getattr(told, name) for name in ("cron", "every_ms", "at_ms", "zone")):
-                one.decided_ms = begins_ms if told.at_ms else max(now_ms, one.decided_ms)
+                one.decided_through_ms = begins_ms if told.at_ms else max(now_ms, one.decided_through_ms)
         return True
     if one is None:
         return False
@@ -137,7 +137,7 @@ def expected(naive: dict[str, Naive], step: Step, command: list[Any], now_ms: in
             one.is_paused = True
         case "resume":
             if one.is_paused and not one.schedule.at_ms:
-                one.decided_ms = max(one.decided_ms, now_ms)
+                one.decided_through_ms = max(one.decided_through_ms, now_ms)
             one.is_paused = False
         case "run":
             if one.schedule.overlap == "skip" and one.fired:  # nothing is ever executed here
@@ -145,7 +145,7 @@ def expected(naive: dict[str, Naive], step: Step, command: list[Any], now_ms: in
             one.fired.append(Firing(now_ms, command[3]))
         case "fire":
             one.fired += [Firing(*pair) for pair in zip(command[7][::2], command[7][1::2], strict=True)]
-            one.decided_ms = command[5]
+            one.decided_through_ms = command[5]
         case "stale":
             return False
         case "confirm":
@@ -154,7 +154,7 @@ def expected(naive: dict[str, Naive], step: Step, command: list[Any], now_ms: in
 
 
 def is_over(one: Naive) -> bool:
-    return 0 < one.schedule.at_ms <= one.decided_ms and len(one.stored) == len(one.fired)
+    return 0 < one.schedule.at_ms <= one.decided_through_ms and len(one.stored) == len(one.fired)
 
 
 def entry(seq: int, time_ms: int, command: list[Any]) -> bytes:
@@ -187,7 +187,11 @@ def test_the_table_is_as_its_naive_twin_and_as_a_replica_from_a_snapshot(given_s
         for name, one in naive.items():
             state = states[name]
             waiting = tuple(each for each in one.fired if each not in one.stored)
-            assert (state.schedule, state.decided_ms, state.is_paused) == (one.schedule, one.decided_ms, one.is_paused)
+            assert (state.schedule, state.decided_through_ms, state.is_paused) == (
+                one.schedule,
+                one.decided_through_ms,
+                one.is_paused,
+            )
             assert (state.open, state.fired) == (waiting, len(one.fired))
             assert state.last == (one.stored[-1] if one.stored else None)
             assert state.is_over == is_over(one)

@@ -13,7 +13,7 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.votes import refuse_promotion
+from quorate.cluster.engine.members.votes import promotion_refusal
 from quorate.cluster.values.errors import Refused
 
 CHANGE_S = 30.0  # the default timeout of each membership change
@@ -37,7 +37,7 @@ def promote(
     """
     members = client.members()
     group = sorted(member.node for member in members if not member.without_vote)
-    if why := refuse_promotion(group, nodes, instead_of):
+    if why := promotion_refusal(group, nodes, instead_of):
         raise Refused(why)
     for node in nodes:
         if node not in group:

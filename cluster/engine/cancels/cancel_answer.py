@@ -4,7 +4,7 @@ A cancellation is first recorded as a numbered change in the *ledger*, the state
 acknowledges it and reports whether it had started the task. The answer is decided when all nodes have acknowledged, or
 when the wait has timed out. A node that has not acknowledged by then is *silent*.
 
-Two steps follow. If no node is silent, each task that is certainly not running (`may_be_marked`) is *marked* as
+Two steps follow. If no node is silent, each task that is certainly not running (`can_mark_cancelled`) is *marked* as
 cancelled, which records that outcome in the ledger. Then `decide_answer` returns the first answer that applies:
 
     the task is marked as cancelled    -> cancelled, or unsure while a node is silent
@@ -52,12 +52,12 @@ class LedgerFacts:
         return 0 if self.claim is None else self.claim.attempt
 
 
-def silent(state: CancelsState, number: int, open_sessions: Collection[int]) -> list[int]:
+def unacknowledged_sessions(state: CancelsState, number: int, open_sessions: Collection[int]) -> list[int]:
     """Return the open sessions that have not acknowledged the cancellation with this change `number`."""
     return [session for session in open_sessions if state.acknowledged.get(session, 0) < number]
 
 
-def may_be_marked(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:
+def can_mark_cancelled(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:
     """Return whether it is safe to mark a task as cancelled. Call this only after all open sessions acknowledged.
 
     If true, the task is not running anywhere, and only an earlier attempt can have had an effect.

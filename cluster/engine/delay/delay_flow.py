@@ -69,15 +69,15 @@ class Routes:
         queue: Returns the queue of a task (its handler, priority, tenant and so on). Raises `RecordError` if the record
             contains no task.
         tier: Returns the topic of the tier with this wait.
-        room: Given a queue and a number of due tasks, returns how many of them this node accepts for `RunHere`. It
-            accepts only short tasks, and only a limited number.
+        local_capacity: Given a queue and a number of due tasks, returns how many of them this node accepts for
+            `RunHere`. It accepts only short tasks, and only a limited number.
         dead: Returns the topic and the value for an unreadable record, given the reason and its bytes.
     """
 
     tasks: str
     queue: Callable[[Delayed], QueueId]
     tier: Callable[[int], str]
-    room: Callable[[QueueId, int], int]
+    local_capacity: Callable[[QueueId, int], int]
     dead: Callable[[str, bytes], tuple[str, bytes]]
 
 
@@ -282,7 +282,7 @@ class DelayFlow:
             groups.setdefault(group, []).append(record._replace(value=delayed.value))
         out: list[Instruction] = []
         for (queue, is_taken_over), records in groups.items():
-            local_count = self._routes.room(queue, len(records))
+            local_count = self._routes.local_capacity(queue, len(records))
             if local_count:
                 out.append(RunHere(queue=queue, records=records[:local_count], is_taken_over=is_taken_over))
             out += self.requeue(queue, records[local_count:])

@@ -83,8 +83,8 @@ class Ordering:
         # For each (order, key) that waits here and is unconfirmed, the time at which that was first noticed.
         self._unconfirmed: dict[tuple[int, int], float] = {}
         self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
-        self._next_poll_s = 0.0  # when the next poll is due
-        self._review_s = 0.0  # when the next review is due
+        self._next_poll_s = 0.0
+        self._next_review_s = 0.0
         self.cached_bytes = 0
 
     def __len__(self) -> int:
@@ -136,7 +136,7 @@ class Ordering:
         for origin in [origin for origin in self._records if origin.assignment == assignment]:
             self.remove(origin, list(self._records[origin]))
 
-    def hurry(self, now: float) -> None:
+    def poll_soon(self, now: float) -> None:
         """Poll soon, because an ordered task has just finished on this node."""
         self._changed_s = now
         self._next_poll_s = min(self._next_poll_s, now + self._poll_cost_s())
@@ -159,7 +159,7 @@ class Ordering:
                 self._index.restore(origin, RecordGroup(origin.queue, *zip(*rows, strict=True)), now)
         # Back off with the time since the last change, and poll less often the more orders there are.
         self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
-        return self._review(now) if now >= self._review_s else []
+        return self._review(now) if now >= self._next_review_s else []
 
     def _poll_cost_s(self) -> float:
         """Return the time to add to the poll interval, which grows with the work that a poll takes."""
@@ -167,11 +167,11 @@ class Ordering:
 
     def _review(self, now: float) -> list[Propose]:
         """Complete records that were cancelled or run elsewhere, and confirm keys that have stayed unconfirmed."""
-        self._review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
+        self._next_review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
         keys = list(self._locations)
         for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(origin, list(records))
-        keys_of = cache(self._table.listed)  # unconfirmed keys are negative, so `in` finds only confirmed ones
+        keys_of = cache(self._table.keys_of)  # unconfirmed keys are negative, so `in` finds only confirmed ones
         self._unconfirmed = {
             (order, key): since_s
             for (order, key), since_s in self._unconfirmed.items()
@@ -198,7 +198,7 @@ class Ordering:
             _, keys_of_order = head_and_keys(order)
             if key not in keys_of_order:  # the key is unconfirmed (negative), or is not listed at all
                 self._unconfirmed.setdefault((order, key), now)
-                self.hurry(now)
+                self.poll_soon(now)
         return records.only(ready_positions)
 
     def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:
@@ -217,7 +217,7 @@ class Ordering:
         return {origin: self.remove(origin, chosen) for origin, chosen in offsets.items()}
 
     def _head_and_keys(self, order: int) -> tuple[int, KeyList]:
-        listed = self._table.listed(order)
+        listed = self._table.keys_of(order)
         return self._head(listed), listed
 
     def _head(self, listed: KeyList) -> int:
@@ -227,7 +227,7 @@ class Ordering:
 
     def _refresh_head(self, order: int) -> int:
         """Read an order's head from the table again and return it. If there is none, the next poll tries again."""
-        head = self._heads[order] = self._head(self._table.listed(order))
+        head = self._heads[order] = self._head(self._table.keys_of(order))
         if head:
             self._reread_orders.discard(order)
         else:

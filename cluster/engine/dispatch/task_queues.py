@@ -191,7 +191,7 @@ class TaskQueues:
         self._count_in_flight(origin.queue, -len(offsets))
         self._settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
-            self._ordering.hurry(self._now)  # the next task in the order may be able to start now
+            self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
         return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
@@ -214,9 +214,9 @@ class TaskQueues:
         """Charge a tenant, for fair scheduling, with the time that its task ran longer than the handler's mean."""
         self._dispatcher.correct(queue, extra_s)
 
-    def dispatch(self, slots: Slots, bytes_room: int, now: float, wall_ms: int) -> list[Instruction]:
-        """Deliver or ask for as many tasks as the free slots allow, with bodies of about `bytes_room` bytes at most."""
-        self._now, self._wall_ms, self._bytes_left = now, wall_ms, bytes_room
+    def dispatch(self, slots: Slots, bytes_max: int, now: float, wall_ms: int) -> list[Instruction]:
+        """Deliver or ask for as many tasks as the free slots allow, with bodies of about `bytes_max` bytes at most."""
+        self._now, self._wall_ms, self._bytes_left = now, wall_ms, bytes_max
         self._refresh_rules()
         self._wake()
         # Keep slots free for tasks that are on their way: requested loans, loans whose bodies are being read, and
@@ -225,7 +225,7 @@ class TaskQueues:
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in self._rereads.loans():
             slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
-        for handler, kind in self.tenants.awaited(now):
+        for handler, kind in self.tenants.slots_to_reserve(now):
             slots.reserve(handler, kind, 1)
         self._dispatcher.run(slots, self._may_run, partial(self._take, slots))
         # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
@@ -262,7 +262,7 @@ class TaskQueues:
     def _refresh_rules(self) -> None:
         if self._node.rules is not self._rules:
             self._rules, self._next_review_s = self._node.rules, self._now
-            self.tenants.reconsider()
+            self.tenants.wake_all()
 
     def _review(self, *, is_connected: bool) -> None:
         """Prune the dispatcher, plan the sweeps and update `summary`."""
@@ -299,10 +299,10 @@ class TaskQueues:
         tenant_limit = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
         if tenant_limit:
             handler_kind = queue.handler, queue.kind
-            was_awaited = handler_kind in self.tenants.awaited(self._now)
-            if not (count := min(count, self.tenants.room(queue, tenant_limit, self._now))):
-                # If `room` has just asked for a share of the limit, keep a slot free until it is granted.
-                if not was_awaited and handler_kind in self.tenants.awaited(self._now):
+            was_reserved = handler_kind in self.tenants.slots_to_reserve(self._now)
+            if not (count := min(count, self.tenants.capacity(queue, tenant_limit, self._now))):
+                # If `capacity` has just asked for a share of the limit, keep a slot free until it is granted.
+                if not was_reserved and handler_kind in self.tenants.slots_to_reserve(self._now):
                     slots.reserve(queue.handler, queue.kind, 1)
                 return 0
         if self._bytes_left <= 0:
@@ -316,7 +316,7 @@ class TaskQueues:
             self._count_in_flight(queue, taken)
             self._out.append(message)
         elif tenant_limit:
-            self.tenants.exhausted(queue)
+            self.tenants.mark_empty(queue)
         return taken
 
     def _take_local(self, queue: QueueId, count: int) -> int:
@@ -463,7 +463,7 @@ class TaskQueues:
         if not self._in_flight[queue.handler]:
             del self._in_flight[queue.handler]
         if queue.tenant:
-            self.tenants.count(queue, change)
+            self.tenants.add_running(queue, change)
 
     def _is_busy(self, key: int) -> bool:
         return key in self._node.in_flight or key in self._lender.keys

@@ -12,9 +12,9 @@ only while it has tasks of the subject. Each subject has these numbers:
 - `wanted`: how much a node could use. It is stored in the `Share` too, so that other nodes release their excess.
 - `limit`: how many tasks this node may run concurrently. It is lowered before a share is released.
 
-The *dispatcher*, which picks the tasks to start, calls `room` to learn how many tasks of a queue may start, and `count`
-when tasks start or end. If none may start, it sets the queue aside until the queue appears in `woken`. Separately,
-`allot` is called regularly. It updates each `limit` from the ledger and returns the shares to request next.
+The *dispatcher*, which picks the tasks to start, calls `capacity` to learn how many tasks of a queue may start, and
+`add_running` when tasks start or end. If none may start, it sets the queue aside until the queue appears in `woken`.
+Separately, `allot` is called regularly. It updates each `limit` from the ledger and returns the shares to request next.
 
 The ledger stores a bounded number of limits, so at most `SUBJECTS_MAX` subjects are active on a node at a time. If
 there are more, they take *turns* at being active.
@@ -87,7 +87,7 @@ class _Subject:
     Attributes:
         total: The cluster-wide limit.
         since_s: The monotonic time at which its turn started.
-        used_s: The monotonic time at which `room` was last called for it, or `limit` last grew.
+        used_s: The monotonic time at which `capacity` was last called for it, or `limit` last grew.
         limit: How many of its tasks this node may run concurrently.
         is_blocked: Whether a queue is waiting because `limit` was reached.
         queues: Its queues that have tasks, as an ordered set.
@@ -106,12 +106,12 @@ class TenantLimits:
 
     Attributes:
         woken: An ordered set of the queues that the dispatcher should try again. The caller clears it.
-        has_news: Whether demand has changed, so that `allot` should be called soon. The caller resets it.
+        has_demand_changed: Whether demand has changed, so that `allot` should be called soon. The caller resets it.
     """
 
     def __init__(self) -> None:
         self.woken: dict[QueueId, None] = {}
-        self.has_news = False
+        self.has_demand_changed = False
         self._running: Counter[str] = Counter()  # dispatched tasks that have not ended, by subject
         self._subjects: dict[str, _Subject] = {}  # the active subjects
         self._awaiting_turn: dict[QueueId, int] = {}  # the queues that wait for a turn, each with its `total`
@@ -119,7 +119,7 @@ class TenantLimits:
         # A kind is a named subset of a handler's tasks.
         self._awaiting_share: dict[tuple[str, str], tuple[_Subject, float]] = {}
 
-    def room(self, queue: QueueId, total: int, now: float) -> int:
+    def capacity(self, queue: QueueId, total: int, now: float) -> int:
         """Return how many tasks of a queue may start, given its tenant's cluster-wide limit, `total`.
 
         If none may, the queue appears in `woken` when that changes.
@@ -130,21 +130,21 @@ class TenantLimits:
             subject = self._subjects[name] = _Subject(total, now, now)
         # Wait for a turn if there are too many subjects, or if this one has had its turn and others are waiting.
         if subject is None or (self._awaiting_turn and now - subject.since_s > TURN_S):
-            self.exhausted(queue)  # treat the queue as empty, so that it no longer keeps the subject active
+            self.mark_empty(queue)  # treat the queue as empty, so that it no longer keeps the subject active
             self._awaiting_turn[queue] = total
             return 0
         if queue not in subject.queues:
-            self.has_news = True
+            self.has_demand_changed = True
             if not subject.limit:
                 self._awaiting_share.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
         subject.total = total
         subject.used_s = now
         subject.queues[queue] = None
-        room = min(subject.limit, total) - self._running[name]
-        subject.is_blocked = room <= 0
-        return max(0, room)
+        capacity = min(subject.limit, total) - self._running[name]
+        subject.is_blocked = capacity <= 0
+        return max(0, capacity)
 
-    def awaited(self, now: float) -> Collection[tuple[str, str]]:
+    def slots_to_reserve(self, now: float) -> Collection[tuple[str, str]]:
         """Return the handlers and kinds for which to keep a worker slot free, because a share was just requested.
 
         Without a free slot, another handler's long tasks could fill every slot before the share is granted. The share
@@ -158,14 +158,14 @@ class TenantLimits:
             }
         return self._awaiting_share.keys()
 
-    def exhausted(self, queue: QueueId) -> None:
+    def mark_empty(self, queue: QueueId) -> None:
         """Record that a queue has no more tasks."""
         subject = self._subjects.get(subject_of(queue))
         if subject is not None:
             subject.queues.pop(queue, None)
-            self.has_news = True
+            self.has_demand_changed = True
 
-    def count(self, queue: QueueId, change: int) -> None:
+    def add_running(self, queue: QueueId, change: int) -> None:
         """Add `change` to the number of running tasks: positive when tasks are dispatched, negative when they end."""
         name = subject_of(queue)
         self._running[name] += change
@@ -173,9 +173,9 @@ class TenantLimits:
             del self._running[name]
         if change < 0 and (subject := self._subjects.get(name)) is not None:
             self._wake(subject)
-            self.has_news = True
+            self.has_demand_changed = True
 
-    def reconsider(self) -> None:
+    def wake_all(self) -> None:
         """Wake every queue that was held back, because the limits have changed."""
         for subject in self._subjects.values():
             self._wake(subject)

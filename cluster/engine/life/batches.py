@@ -41,17 +41,17 @@ class Batches:
         store = self._store
         if store.is_stopping:
             return records
-        in_flight, unwanted, lost_below = store.records, store.unwanted, store.lost_below
+        in_flight, cancelling, lost_below = store.records, store.cancelling, store.lost_below
         others: list[Record] = []
         keys: list[int] = []
         for record in records:
             key = record.task.key
-            # Leave out automatic retries (`after`), an operator's retries of dead tasks (`retry_of`), and tasks whose
-            # handler must first check whether their effect has already happened.
-            is_disturbed = record.after or record.retry_of or record.terms.is_always_checked
+            # Leave out automatic retries, an operator's retries of dead tasks, and tasks whose handler must first
+            # check whether their effect has already happened.
+            is_disturbed = record.failed_attempt or record.retry_of or record.terms.is_always_checked
             # Also leave out keys that were issued before the ledger's data was lost, so that their earlier claims are
-            # unknown, keys that are already in flight, and keys that are being cancelled (`unwanted`).
-            if is_disturbed or key < lost_below or key in in_flight or key in unwanted:
+            # unknown, keys that are already in flight, and keys that are being cancelled.
+            if is_disturbed or key < lost_below or key in in_flight or key in cancelling:
                 others.append(record)
             else:
                 in_flight[key] = record

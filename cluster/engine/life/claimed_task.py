@@ -55,7 +55,7 @@ class Record(NamedTuple):
 
     Attributes:
         task: The run to start, without its attempt number.
-        after: For a retry, the number of the failed attempt that it comes after. It is 0 in the task's first record.
+        failed_attempt: For a retry, the number of the attempt that it follows. It is 0 in the task's first record.
         origin: The queue and partition that the record came from.
         value: The record's bytes, from which copies are made.
         deaths: Node deaths that the task may have caused before this record was claimed.
@@ -64,7 +64,7 @@ class Record(NamedTuple):
     """
 
     task: Task
-    after: int
+    failed_attempt: int
     origin: RecordOrigin
     offset: int
     terms: Terms
@@ -141,7 +141,7 @@ class ClaimedTask:
     is_partition_revoked: bool = False  # this node has lost the partition, so its next owner reads the record too
     is_stopped: bool = False  # while RUNNING: the run has been told to stop
     is_claiming: bool = False  # while RUNNING: the run started without a claim, and one is being requested
-    is_unwanted: bool = False  # the task is being cancelled
+    is_being_cancelled: bool = False
     is_orphaned: bool = False  # while RELEASING: the claim was granted but its answer was lost, so nothing ran
     is_superseded: bool = False  # the claim that was requested during the run (`is_claiming`) was refused
     pending: RunEnd | bytes | None = None  # the failure or result of a run that ended before its claim was answered
@@ -159,10 +159,10 @@ class ClaimedTask:
         Of all attempts so far, two groups are ruled out: the early ones, which belong to previous records or are known
         to be harmless, and those that this process claimed itself.
         """
-        last_ruled_out = max(self.record.after, self.record.last_harmless_attempt)
+        last_ruled_out = max(self.record.failed_attempt, self.record.last_harmless_attempt)
         return max(0, self.attempt - last_ruled_out - self.claims) if self.is_recovered else 0
 
     @property
     def may_have_run(self) -> bool:
         """Whether an earlier attempt may have taken effect."""
-        return self.is_recovered or self.record.after > 0
+        return self.is_recovered or self.record.failed_attempt > 0

@@ -43,7 +43,7 @@ class NodeEvents:
     def _claim_running(self, task: ClaimedTask) -> None:
         """Claim a run that started without a claim, so that the next owner of its partition does not start it too."""
         task.is_partition_revoked = task.is_claiming = True
-        previous_attempt = task.record.after  # 0 unless the record is a retry
+        previous_attempt = task.record.failed_attempt  # 0 unless the record is a retry
         self._steps.out.claims.append((task.key, previous_attempt))
 
     def revoked(self, assignment_id: tuple[Source, int]) -> None:
@@ -105,12 +105,12 @@ class NodeEvents:
             if is_unsafe and task.attempt and task.state is State.RUNNING:
                 self._steps.stop(task)
 
-    def unwanted(self, keys: Container[int]) -> None:
-        """Record the keys that are being cancelled, and flag their tasks as unwanted. This does not stop their runs."""
-        self._store.unwanted = keys
+    def cancels_changed(self, keys: Container[int]) -> None:
+        """Record the keys that are being cancelled, and flag their tasks. This does not stop their runs."""
+        self._store.cancelling = keys
         for key in [key for key in self._store.records if key in keys]:
             if (task := self._store.get(key)) is not None:
-                task.is_unwanted = True  # never reset, although the key leaves `keys` once its task has finished
+                task.is_being_cancelled = True  # never reset, although the key leaves `keys` once its task has finished
                 if task.state is State.SUSPECTED:
                     # The task will not run, so it cannot crash the node and need not wait for its turn. It still needs
                     # a claim, under which it is recorded as cancelled.

@@ -69,7 +69,7 @@ class RecordSorter:
     Args:
         terms: The guarantees of the handlers.
         claimed: A live view of the keys that `TaskLife` currently holds.
-        unwanted: Returns the keys that are being cancelled.
+        cancelling: Returns the keys that are being cancelled.
         rules: Returns the operators' current rules.
     """
 
@@ -77,10 +77,10 @@ class RecordSorter:
         self,
         terms: HandlerTerms,
         claimed: Set[int],
-        unwanted: Callable[[], Collection[int]],
+        cancelling: Callable[[], Collection[int]],
         rules: Callable[[], OperatorRules],
     ) -> None:
-        self._terms, self._claimed, self._unwanted, self._rules = terms, claimed, unwanted, rules
+        self._terms, self._claimed, self._cancelling, self._rules = terms, claimed, cancelling, rules
 
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
         """Return the events for a batch. `claims` has the ledger's latest claim on each key that has one."""
@@ -103,8 +103,8 @@ class RecordSorter:
 
     def _none_is_dropped(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
         """Return whether none of these tasks is being cancelled, or was dropped by an operator's purge."""
-        queue, rules, unwanted = records.origin.queue, self._rules(), self._unwanted()
-        if unwanted and any(key in unwanted for key in keys):
+        queue, rules, cancelling = records.origin.queue, self._rules(), self._cancelling()
+        if cancelling and any(key in cancelling for key in keys):
             return False
         if rules.is_plain(queue.handler):  # no purge applies to the handler
             return True
@@ -118,7 +118,7 @@ class RecordSorter:
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
         disposals: dict[int, Disposal] = {}
-        rules, unwanted = self._rules(), self._unwanted()
+        rules, cancelling = self._rules(), self._cancelling()
         for raw_key, value, offset in zip(records.keys, records.values, records.offsets, strict=True):
             try:
                 key, envelope = decode_key(raw_key), decode_envelope(value)
@@ -133,7 +133,10 @@ class RecordSorter:
             try:
                 terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
             except HandlerError as error:
-                disposal, terms = disposal or DeadLetter(reason=str(error)), self._terms.terms_if_any(envelope.handler)
+                disposal, terms = (
+                    disposal or DeadLetter(reason=str(error)),
+                    self._terms.terms_or_fallback(envelope.handler),
+                )
             # Here, a first run is an at-least-once task that is not a retry and does not have the option `CLAIMED`.
             is_first_run = terms.guarantee is Guarantee.AT_LEAST_ONCE and not envelope.after
             is_first_run = is_first_run and CLAIMED not in envelope.options
@@ -152,7 +155,7 @@ class RecordSorter:
                     record._replace(deaths=1) if is_first_run and is_suspect and not is_always_claimed else record
                 )
                 continue
-            if disposal is not None or key in unwanted:
+            if disposal is not None or key in cancelling:
                 disposals[key] = disposal or Drop()
             unclaimed.append((key, offset, value, envelope))
         if unclaimed:
@@ -215,7 +218,7 @@ def _records_to_claim(
     # The last fields of `Task`: level, lease, expires_ms, stored_s, answered, trace and metadata.
     fixed = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
     tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *fixed, strict=False))
-    # The fields of `Record`: task, after, origin, offset, terms and value. The three remaining ones are 0.
+    # The fields of `Record`: task, failed_attempt, origin, offset, terms and value. The three remaining ones are 0.
     fields = tasks, zeros, repeat(records.origin), records.offsets, map(terms.__getitem__, handlers), records.values
     return list(map(_new, repeat(Record), zip(*fields, zeros, zeros, zeros, strict=False)))
 

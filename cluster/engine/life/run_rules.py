@@ -11,8 +11,7 @@ the task's guarantee:
 - An at-most-once task is *abandoned*: it is dead-lettered without another run.
 - An exactly-once task first gets a *check*: its handler's function that reports whether an earlier attempt took effect.
 
-A task that was in flight during repeated node deaths may be their cause, and is called a *suspect* (`isolation.py`). A
-task that is being cancelled is called *unwanted*.
+A task that was in flight during repeated node deaths may be their cause, and is called a *suspect* (`isolation.py`).
 
 The end of a run is reported only once the run has stopped, so the next attempt may start as soon as it is claimed.
 """
@@ -114,7 +113,7 @@ class RunRules:
             (steps.drop if self._store.is_stopping else steps.claim)(task)
         elif ended.ending is Ending.EXPIRED:
             self._expire(task, ended.error)
-        elif task.is_unwanted:
+        elif task.is_being_cancelled:
             self._ended_unwanted(task, ended)
         elif task.is_stopped or ended.ending is Ending.LOST:  # the node stopped the run or lost its outcome
             if terms.guarantee is Guarantee.AT_MOST_ONCE:
@@ -137,7 +136,7 @@ class RunRules:
         a suspect. It is dead-lettered only if a node dies while the task is running there in isolation.
         """
         record, steps = task.record, self._steps
-        if not task.lost_attempts or task.is_unwanted:
+        if not task.lost_attempts or task.is_being_cancelled:
             steps.run(task)
         elif record.needs_isolation:
             steps.store_dead(
@@ -159,7 +158,7 @@ class RunRules:
 
         The outcome "expired" is reserved for tasks that never ran.
         """
-        if task.record.after or task.is_recovered:
+        if task.record.failed_attempt or task.is_recovered:
             self._steps.store_dead(task, f"attempt {task.attempt} expired: {error}")
         else:
             self._steps.mark(task, Outcome.EXPIRED)

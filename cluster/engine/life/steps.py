@@ -7,14 +7,12 @@ A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. 
 node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
 outcome. A *check* is a handler's function that reports whether an earlier attempt took effect.
 
-A task arrives as a Kafka record, and each retry is a new record. `record.after` is the number of the failed attempt
-that the record follows, or 0. Further records of a key that arrive while one is being handled wait in
-`task.duplicates`. A record is *completed* when its offset may be committed, and *given back* when it is to be
-dispatched again.
+A task arrives as a Kafka record, and each retry is a new record. `record.failed_attempt` is the attempt that the
+record follows, or 0. Further records of a key that arrive while one is being handled wait in `task.duplicates`. A
+record is *completed* when its offset may be committed, and *given back* when it is to be dispatched again.
 
 The steps depend on these conditions of a task:
 
-- `is_unwanted`: It is being cancelled.
 - `is_recovered`: Its previous attempt ended without a recorded outcome, usually because its node died.
 - `is_resolved`: An operator has confirmed that no earlier attempt took effect.
 - `record.is_suspect`: The task was in flight during repeated node deaths, and may have caused them.
@@ -49,12 +47,12 @@ class Steps:
         will not run, and so need not wait.
         """
         isolation = self._store.isolation
-        if task.record.is_suspect and task.key not in isolation.admitted and not task.is_unwanted:
+        if task.record.is_suspect and task.key not in isolation.admitted and not task.is_being_cancelled:
             task.state = State.SUSPECTED
             isolation.add(task.key, self._store.now, needs_isolation=task.record.needs_isolation)
             return
         task.state = State.CLAIMING
-        self.out.claims.append((task.key, task.record.after))
+        self.out.claims.append((task.key, task.record.failed_attempt))
 
     def claim_again(self, task: ClaimedTask) -> None:
         """Claim an unfinished task that has lost its claim.
@@ -103,7 +101,7 @@ class Steps:
 
     def run(self, task: ClaimedTask) -> None:
         """Start the run, or mark a cancelled task. Any check of earlier attempts must be done before this call."""
-        if task.is_unwanted:
+        if task.is_being_cancelled:
             self.mark(task, Outcome.CANCELLED)
             return
         task.state, task.is_stopped = State.RUNNING, False
@@ -200,7 +198,9 @@ class Steps:
         self._store.remove(task)
         if task.duplicates:
             # Records for the same attempt are done too. One for another attempt still needs its own claim.
-            settled = [each for each in task.duplicates if is_final or each.after == task.record.after]
+            settled = [
+                each for each in task.duplicates if is_final or each.failed_attempt == task.record.failed_attempt
+            ]
             for record in settled:
                 self.complete(record)
             self._claim_next_duplicate([each for each in task.duplicates if each not in settled])
@@ -220,7 +220,7 @@ class Steps:
 
     def requeue(self, task: ClaimedTask) -> None:
         """Return a task that holds no claim to its queue, or claim it to mark it if it is being cancelled."""
-        if task.is_unwanted:
+        if task.is_being_cancelled:
             self.claim_again(task)
         else:
             self.drop(task)

@@ -228,7 +228,7 @@ class TaskLife:
             case Stopping():
                 self._node_events.stopping()
             case CancelsChanged():
-                self._node_events.unwanted(event.keys)
+                self._node_events.cancels_changed(event.keys)
             case FastPathBusy():
                 self._store.is_fast_path_busy = event.is_busy
             case _:
@@ -309,8 +309,7 @@ class TaskLife:
         """
         task.attempt, task.session = answer.attempt, answer.session
         task.claims += 1
-        # A retry record's `after` is the number of the attempt that failed before it.
-        if task.record.after >= answer.attempt:  # this record is the retry of the orphaned attempt
+        if task.record.failed_attempt >= answer.attempt:  # this record is the retry of the orphaned attempt
             self._steps.fail(task)
         else:
             self._steps.release(task)
@@ -372,7 +371,7 @@ class TaskLife:
 
         `is_own` means that this session still held the claim that it asked to end.
         """
-        if is_own and task.attempt > task.record.after:
+        if is_own and task.attempt > task.record.failed_attempt:
             self._steps.finish(task, is_final=False)
         else:
             self._steps.claim_again(task)

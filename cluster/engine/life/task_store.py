@@ -36,7 +36,7 @@ class TaskStore:
         self.lost_below = 0
         self.is_leased = True  # whether the session's lease is held
         self.is_stopping = False
-        self.unwanted: Container[int] = frozenset()  # the keys that are being cancelled
+        self.cancelling: Container[int] = frozenset()  # the keys that are being cancelled
         self.timers = Timers()
         self.isolation = Isolation()  # the tasks that are suspected of killing their node
         self.is_fast_path_busy = False  # whether tasks that need no claim are in flight
@@ -60,7 +60,7 @@ class TaskStore:
         return list(self.tasks.values())
 
     def add(self, task: ClaimedTask) -> None:
-        task.is_unwanted = task.key in self.unwanted
+        task.is_being_cancelled = task.key in self.cancelling
         self.tasks[task.key] = task
         self.records[task.key] = task.record
         self.held_bytes += len(task.record.value)

@@ -62,7 +62,7 @@ class HandlerTerms:
         except HandlerError:
             return {}
 
-    def terms_if_any(self, handler: str) -> Terms:
+    def terms_or_fallback(self, handler: str) -> Terms:
         """Like `terms`, but return at-least-once instead of raising if the handler's guarantee cannot be provided.
 
         This is for a record that will not run under its own terms, such as a duplicate of a task that is in flight.

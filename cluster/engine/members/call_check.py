@@ -9,7 +9,7 @@ from quorate.executor.encoding.payload import CallShape
 from quorate.executor.handlers.parameters import misfit, takes_by_name
 
 
-def refuse_call(
+def call_refusal(
     handler: str, versions: Collection[str | None], call: CallShape | None, unsure: Sequence[str] = ()
 ) -> str | None:
     """Return why no version of the handler accepts the call, or None if some version does or might.
@@ -45,7 +45,7 @@ def refuse_call(
     return reasons[0] if reasons else None
 
 
-def other_function(handler: str, module: str, loaded: Collection[str]) -> str:
+def module_mismatch_warning(handler: str, module: str, loaded: Collection[str]) -> str:
     """Return a warning if the submitted handler and the nodes' handler of that name are in different modules, or "".
 
     `loaded` holds the module of the handler on each node, "" where it is unknown. A mismatch is not refused, because it

@@ -74,7 +74,7 @@ class NodeGrants:
         no session. `handed_over` has the numbers in `grants` that all readers have handed over.
         """
         grants, releases = {}, []
-        for number, (session, epoch, is_clean, _target, is_leaving) in enumerate(table.numbers):
+        for number, (session, epoch, is_clean, _target, is_leaving) in enumerate(table.ownerships):
             if session == node.session != NOBODY:  # the table gives this number to this node
                 grant = Grant(epoch, is_clean, is_leaving or not node.may_own)
                 match self._advance(number, grant, number in handed_over, now):
@@ -96,7 +96,7 @@ class NodeGrants:
         offer = self._offer(table, node, now)
         count = node.count if offer is not None else 0
         # There is nothing to report if no grant has ended, and the table has this offer and enough numbers.
-        if not releases and offer == table.volunteers.get(node.session) and count <= len(table.numbers):
+        if not releases and offer == table.volunteers.get(node.session) and count <= len(table.ownerships):
             return None
         return report_command(node.session, offer, releases, count=count, is_new=node.is_new_cluster)
 

@@ -40,7 +40,7 @@ def is_same_deployment(owner: Owner, members: Collection[str], host: str) -> boo
     return bool(members) and set(members) <= set(owner.nodes) and host == owner.host
 
 
-def why_no_takeover(prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str) -> str:
+def takeover_refusal(prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str) -> str:
     """Return why a ledger may not take over used topics, or "" if it may. `token` is `--take-over-topics`."""
     if token == token_of(owner) or (owner is not None and is_same_deployment(owner, members, host)):
         return ""

@@ -46,7 +46,7 @@ class VoterReplacement:
         return Change(add=min(others)) if others else None
 
 
-def refuse_promotion(members: Collection[str], chosen: Collection[str], instead_of: str) -> str:
+def promotion_refusal(members: Collection[str], chosen: Collection[str], instead_of: str) -> str:
     """Return why `chosen` cannot become voters, or "" if they can. `instead_of` is the voter to replace, or ""."""
     after = {*members, *chosen} - {instead_of}
     # If the chosen nodes already vote, this repeats a replacement that has succeeded, which is not an error.

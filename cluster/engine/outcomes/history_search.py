@@ -98,7 +98,7 @@ class HistorySearch:
         )
 
 
-def refuse_filter(chosen: TaskFilter) -> None:
+def validate_filter(chosen: TaskFilter) -> None:
     """Raise `Refused` if the filter names an unknown state."""
     if chosen.state not in ("", *RunState):
         raise Refused(f"unknown state {chosen.state[:20]!r}: use one of {', '.join(RunState)}")

@@ -21,7 +21,7 @@ MAGIC = b"\xc1Q"  # no msgpack value starts like this, which tells these from th
 _VIEW_FIELDS = [one.name for one in fields(UnfinishedView)]
 
 
-class OpenPart(NamedTuple):
+class PartitionOffsets(NamedTuple):
     """One partition's part of a page: the offsets of its first waiting tasks after the cursor that match the query.
 
     `name` identifies the partition in cursors.
@@ -44,7 +44,7 @@ class Reply(NamedTuple):
     """
 
     owned: Sequence[int] = ()
-    parts: Sequence[OpenPart] = ()
+    parts: Sequence[PartitionOffsets] = ()
     running_keys: Sequence[int] = ()
     tasks: Sequence[UnfinishedView] = ()
     stop: Position | None = None
@@ -68,7 +68,7 @@ def decode_message(data: bytes) -> tuple[int, Query | Reply] | None:
             case ["Reply", int(number), list(owned), list(parts), list(keys), list(tasks), stop, *_]:
                 return number, Reply(
                     owned,
-                    [OpenPart(*part[:3]) for part in parts],
+                    [PartitionOffsets(*part[:3]) for part in parts],
                     keys,
                     [UnfinishedView(**dict(zip(_VIEW_FIELDS, task, strict=False))) for task in tasks],
                     stop and (stop[0], stop[1]),

@@ -2,7 +2,7 @@
 
 A *fire time* is a time at which a schedule should run. Once it is due, the Raft leader calls `decide`, which either
 skips it or turns it into a *firing*. A firing creates one task, and is *open* until that task is stored in Kafka.
-`ScheduleState.decided_ms` records progress: every fire time up to it has been fired or skipped.
+`ScheduleState.decided_through_ms` records progress: every fire time up to it has been fired or skipped.
 
 The *misfire* policy applies when the oldest undecided fire time is *missed*, that is, overdue by more than `LATE_MS`.
 A shorter delay is normal, because a leader change takes seconds. Once the policy applies, it covers all due fire times:
@@ -69,7 +69,7 @@ def jitter_ms(schedule: Schedule, time_ms: int) -> int:
 
 def due_ms(state: ScheduleState, times: FireTimes) -> int | None:
     """Return when the next firing is due, or None if the schedule is paused or has no more fire times."""
-    first = None if state.is_paused else next(times.after(state.decided_ms), None)
+    first = None if state.is_paused else next(times.after(state.decided_through_ms), None)
     return None if first is None else first + jitter_ms(state.schedule, first)
 
 
@@ -79,7 +79,7 @@ def decide(state: ScheduleState, times: FireTimes, now_ms: int, is_executed: Cal
     `times` computes the schedule's fire times. `is_executed(key)` returns whether the task with that ID has finished.
     """
     schedule = state.schedule
-    oldest_ms = next(times.after(state.decided_ms), None)
+    oldest_ms = next(times.after(state.decided_through_ms), None)
     if state.is_paused or oldest_ms is None or oldest_ms + jitter_ms(schedule, oldest_ms) > now_ms:
         return None
     is_oldest_missed = now_ms - oldest_ms - jitter_ms(schedule, oldest_ms) > LATE_MS
@@ -118,7 +118,7 @@ def _newest_due(state: ScheduleState, times: FireTimes, now_ms: int, count: int)
     With jitter, a later fire time can be due before an earlier one. It then waits for the earlier one.
     """
     # Fire times up to `certain_ms` are due even with the maximum jitter. Later ones must be checked one by one.
-    certain_ms = max(state.decided_ms, now_ms - state.schedule.jitter_ms)
-    older = times.newest(state.decided_ms, certain_ms, count) if certain_ms > state.decided_ms else []
+    certain_ms = max(state.decided_through_ms, now_ms - state.schedule.jitter_ms)
+    older = times.newest(state.decided_through_ms, certain_ms, count) if certain_ms > state.decided_through_ms else []
     newer = takewhile(lambda time_ms: time_ms + jitter_ms(state.schedule, time_ms) <= now_ms, times.after(certain_ms))
     return [*older, *newer][-count:]

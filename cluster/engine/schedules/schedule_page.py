@@ -39,7 +39,7 @@ def _view(state: ScheduleState, coming: int) -> ScheduleView:
     try:
         if not state.is_paused:
             fire_times = fire_times_of(state)
-            times = tuple(map(fire_times.text, islice(fire_times.after(state.decided_ms), coming)))
+            times = tuple(map(fire_times.text, islice(fire_times.after(state.decided_through_ms), coming)))
     except ScheduleError as failure:
         error = str(failure)
     return ScheduleView(

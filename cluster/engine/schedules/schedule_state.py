@@ -50,7 +50,7 @@ class ScheduleState:
         number: Identifies this version of this schedule. Numbers are never reused.
         who: Who last changed the schedule.
         changed_ms: The time of that change, by the clock of the node that proposed it.
-        decided_ms: Every fire time up to this one has been fired or skipped.
+        decided_through_ms: Every fire time up to this one has been fired or skipped.
         fired: The number of firings so far.
         last: The newest firing that is stored in Kafka.
         skipped: The most recently skipped fire times.
@@ -62,7 +62,7 @@ class ScheduleState:
     who: str
     added_ms: int
     changed_ms: int
-    decided_ms: int
+    decided_through_ms: int
     is_paused: bool = False
     fired: int = 0
     last: Firing | None = None
@@ -72,7 +72,7 @@ class ScheduleState:
     @property
     def is_over(self) -> bool:
         """Whether this is a one-time schedule that has nothing left to fire or store."""
-        return 0 < self.schedule.at_ms <= self.decided_ms and not self.open
+        return 0 < self.schedule.at_ms <= self.decided_through_ms and not self.open
 
 
 def is_running(state: ScheduleState, is_executed: Callable[[int], bool]) -> bool:

@@ -12,7 +12,7 @@ def drained_nodes(state: LimitsState) -> frozenset[str]:
     return frozenset(state.drains)
 
 
-def refuse_drain(node: str, *, known: Collection[str], linked: Collection[str], drained: Collection[str]) -> str:
+def drain_refusal(node: str, *, known: Collection[str], linked: Collection[str], drained: Collection[str]) -> str:
     """Return why `node` cannot be drained, or "" if it can. `linked` are the nodes that are connected now."""
     if node not in known:
         return f"{node} is not a node of this cluster; the nodes are {', '.join(sorted(known))}"

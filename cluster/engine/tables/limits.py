@@ -47,8 +47,8 @@ class LimitsState:
     """The limits, pauses, purges, drains and renames in force, each with the change that caused it.
 
     Attributes:
-        number: The sequence number of the newest change. Changes are numbered from 1.
-        numbers: The numeric limits, such as a handler's concurrency. Each is stored as the change that set it.
+        last_change_number: The sequence number of the newest change. Changes are numbered from 1.
+        limits: The numeric limits, such as a handler's concurrency. Each is stored as the change that set it.
         paused: The paused handlers, lanes and sources.
         purged: The latest purge of each handler or lane.
         drains: The drained nodes, which accept no tasks.
@@ -59,8 +59,8 @@ class LimitsState:
             because such commands are proposed only after all nodes have been upgraded from version 0.2.
     """
 
-    number: int = 0
-    numbers: Mapping[Subject, Change] = field(default_factory=dict)
+    last_change_number: int = 0
+    limits: Mapping[Subject, Change] = field(default_factory=dict)
     paused: Mapping[Subject, Change] = field(default_factory=dict)
     purged: Mapping[Subject, Change] = field(default_factory=dict)
     drains: Mapping[str, Change] = field(default_factory=dict)
@@ -70,13 +70,13 @@ class LimitsState:
 
     def value(self, kind: Kind, name: str = "") -> int | None:
         """Return the value of one numeric limit, or None if it is not set."""
-        change = self.numbers.get(Subject(kind, name))
+        change = self.limits.get(Subject(kind, name))
         return None if change is None else change.value
 
     def values(self, kind: Kind) -> dict[str, int]:
         """Return the limits of one kind by name."""
         # A limit always has a value of at least 1, so `or 1` only narrows the type.
-        return {name: change.value or 1 for name, change in _named(kind, self.numbers).items()}
+        return {name: change.value or 1 for name, change in _named(kind, self.limits).items()}
 
     def in_force(self, change: Change) -> Change | None:
         """Return the earlier change that this one would replace or remove."""
@@ -144,7 +144,7 @@ class LimitsTable:
         if state is not self.state:
             self.state = replace(state, is_typed=state.is_typed or command[0] == OPCODE)
             self._on_change()
-        return [state.number, state.history[-1].at_ms if state.history else context.time_ms]
+        return [state.last_change_number, state.history[-1].at_ms if state.history else context.time_ms]
 
     def freeze(self) -> Iterator[bytes]:
         return map(_packed, (self.state,))  # captures the state now, and serializes it later
@@ -158,13 +158,13 @@ def changed(state: LimitsState, change: Change) -> LimitsState:
     """Return the state after a valid change, or `state` itself if it has no effect. Raises `CommandRefused` when full."""
     section, key = _section_and_key(change)
     before, entries = state.in_force(change), dict(getattr(state, section))
-    change = replace(change, number=state.number + 1)
+    change = replace(change, number=state.last_change_number + 1)
     if change.verb in REMOVING:
         if entries.pop(key, None) is None:
             return state
     elif before is None:
         shared_quota_used = len(state.paused) + len(state.drains) + len(state.renames)
-        quota_used = len(entries) if section in ("numbers", "purged") else shared_quota_used
+        quota_used = len(entries) if section in ("limits", "purged") else shared_quota_used
         if quota_used >= SUBJECTS_MAX:
             raise CommandRefused(  # nodes compare a hash of this text, so it must never change
                 f"{SUBJECTS_MAX} of this kind are in force already: clear, resume, or `limit clear purge:..` one first"
@@ -177,7 +177,7 @@ def changed(state: LimitsState, change: Change) -> LimitsState:
     else:
         entries[key] = change
     sections: dict[str, Any] = {section: entries}
-    return replace(state, number=change.number, history=(*state.history, change)[-HISTORY_MAX:], **sections)
+    return replace(state, last_change_number=change.number, history=(*state.history, change)[-HISTORY_MAX:], **sections)
 
 
 def _section_and_key(change: Change) -> tuple[str, object]:
@@ -185,7 +185,7 @@ def _section_and_key(change: Change) -> tuple[str, object]:
     subject = change.subject
     match change.verb:
         case Verb.SET | Verb.CLEAR:
-            return "numbers", subject
+            return "limits", subject
         case Verb.PURGE | Verb.FORGET_PURGE:
             return "purged", subject
         case Verb.RENAME | Verb.UNRENAME:
@@ -206,18 +206,20 @@ def _packed(state: LimitsState) -> bytes:
     pauses = [*state.paused.values(), *state.drains.values(), *state.renames.values()]
     pauses.sort(key=lambda change: change.number)
     row = _row if state.is_typed else legacy_limits.row
-    rows = [list(map(row, each)) for each in (state.numbers.values(), pauses, state.purged.values(), state.history)]
-    return bytes(msgpack.packb([state.number, *rows, *([True] if state.is_typed else [])]))
+    rows = [list(map(row, each)) for each in (state.limits.values(), pauses, state.purged.values(), state.history)]
+    return bytes(msgpack.packb([state.last_change_number, *rows, *([True] if state.is_typed else [])]))
 
 
 def _unpacked(piece: bytes) -> LimitsState:
-    number, numbers, pauses, purged, history, *typed = msgpack.unpackb(piece)
+    number, limits, pauses, purged, history, *typed = msgpack.unpackb(piece)
     read_row = _read_row if typed else legacy_limits.read_row
     sections: dict[str, Any] = {}
-    for change in map(read_row, (*numbers, *pauses, *purged)):
+    for change in map(read_row, (*limits, *pauses, *purged)):
         section, key = _section_and_key(change)
         sections.setdefault(section, {})[key] = change
-    return LimitsState(number=number, history=tuple(map(read_row, history)), is_typed=bool(typed), **sections)
+    return LimitsState(
+        last_change_number=number, history=tuple(map(read_row, history)), is_typed=bool(typed), **sections
+    )
 
 
 def _row(change: Change) -> list[Any]:

@@ -73,13 +73,13 @@ class Release(NamedTuple):
 class PartitionsState:
     """An immutable state of the table: the ownership of each number, and the offer of each volunteering session."""
 
-    numbers: Sequence[Ownership] = ()
+    ownerships: Sequence[Ownership] = ()
     volunteers: Mapping[int, Offer] = field(default_factory=dict)
 
     @property
     def sessions(self) -> set[int]:
         """The sessions that own a number or volunteer."""
-        return {*self.volunteers, *(each.session for each in self.numbers)} - {NOBODY}
+        return {*self.volunteers, *(each.session for each in self.ownerships)} - {NOBODY}
 
 
 def report_command(
@@ -119,20 +119,20 @@ class PartitionsTable:
     @property
     def is_unused(self) -> bool:
         """Whether the table is empty, in which case the ledger leaves it out of snapshots."""
-        return not self.state.numbers and not self.state.volunteers
+        return not self.state.ownerships and not self.state.volunteers
 
     def apply(self, command: list[Any], context: Context) -> None:
-        numbers, volunteers = list(self.state.numbers), dict(self.state.volunteers)
+        ownerships, volunteers = list(self.state.ownerships), dict(self.state.volunteers)
         gone = {session for session in self.state.sessions if not context.sessions.open(session)}
         match command:
             case [_, "report", int(session), None | [bool(), bool()] as offer, list(ended), int(count), bool(is_new)]:
                 if count > NUMBERS_MAX:
                     raise CommandRefused(f"a topic has {count} partitions, but at most {NUMBERS_MAX} are supported")
-                numbers += [Ownership(NOBODY, 0, is_new)] * max(0, count - len(numbers))
+                ownerships += [Ownership(NOBODY, 0, is_new)] * max(0, count - len(ownerships))
                 for number, epoch, is_clean in map(_release, ended):
                     # A release counts only if its session and epoch are those of the current grant.
-                    if number < len(numbers) and numbers[number][:2] == (session, epoch) and session != NOBODY:
-                        numbers[number] = Ownership(NOBODY, epoch, is_clean, numbers[number].target)
+                    if number < len(ownerships) and ownerships[number][:2] == (session, epoch) and session != NOBODY:
+                        ownerships[number] = Ownership(NOBODY, epoch, is_clean, ownerships[number].target)
                 volunteers.pop(session, None)
                 if offer is not None and context.sessions.open(session):
                     volunteers[session] = Offer(*offer)
@@ -140,16 +140,17 @@ class PartitionsTable:
                 gone.update(sessions)
             case _:
                 raise CommandRefused("malformed partitions command")
-        self.state = _rebalanced(numbers, volunteers, gone)
+        self.state = _rebalanced(ownerships, volunteers, gone)
         self.on_change()
 
     def freeze(self) -> Iterator[bytes]:
-        return iter([bytes(msgpack.packb([self.state.numbers, sorted(self.state.volunteers.items())]))])
+        return iter([bytes(msgpack.packb([self.state.ownerships, sorted(self.state.volunteers.items())]))])
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
-        numbers, volunteers = msgpack.unpackb(pieces[0]) if pieces else ((), ())
+        ownerships, volunteers = msgpack.unpackb(pieces[0]) if pieces else ((), ())
         self.state = PartitionsState(
-            tuple(Ownership(*fields) for fields in numbers), {session: Offer(*offer) for session, offer in volunteers}
+            tuple(Ownership(*fields) for fields in ownerships),
+            {session: Offer(*offer) for session, offer in volunteers},
         )
         self.on_change()
 
@@ -161,12 +162,12 @@ def _release(fields: Any) -> Release:
     raise CommandRefused("malformed release of a partition")
 
 
-def _rebalanced(numbers: Sequence[Ownership], offers: Mapping[int, Offer], gone: Collection[int]) -> PartitionsState:
+def _rebalanced(ownerships: Sequence[Ownership], offers: Mapping[int, Offer], gone: Collection[int]) -> PartitionsState:
     """Choose a target for each number. Grant free numbers now, and ask owners that are not the target to hand over."""
     volunteers = {session: offer for session, offer in offers.items() if session not in gone}
     candidates = [session for session, offer in volunteers.items() if not offer.is_drained] or list(volunteers)
     result = []
-    for old, target in zip(numbers, balanced([each.target for each in numbers], candidates), strict=True):
+    for old, target in zip(ownerships, balanced([each.target for each in ownerships], candidates), strict=True):
         if old.session == NOBODY or old.session in gone:
             is_clean = old.is_clean and old.session == NOBODY  # an owner that is gone did not hand over
             result.append(Ownership(target, old.epoch + (target != NOBODY), is_clean, target))

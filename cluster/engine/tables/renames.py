@@ -44,7 +44,7 @@ def new_name(renames: Mapping[str, Rename], old: str, is_known: Callable[[str], 
     return None
 
 
-def refuse_rename(renames: Mapping[str, Rename], old: str, new: str, known: Collection[str]) -> str:
+def rename_refusal(renames: Mapping[str, Rename], old: str, new: str, known: Collection[str]) -> str:
     """Return why the rename is invalid, or "" if it is valid. `known` are the handlers that some node has."""
     if not old or not new:
         return "a handler name must not be empty"

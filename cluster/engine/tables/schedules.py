@@ -6,8 +6,8 @@ due. A *firing* is the task that is created for one fire time, identified by its
 A firing takes two commands, so that a change of leader neither loses nor duplicates it:
 
 1. With "fire", the leader *decides* the fire times that have come: each either gets a key or is skipped. A schedule's
-   `decided_ms` is the time up to which this has been done. The command includes the `decided_ms` that the leader saw,
-   and is refused if that has changed, so no fire time is decided twice. The new firings are *open*.
+   `decided_through_ms` is the time up to which this has been done. The command includes the `decided_through_ms` that
+   the leader saw, and is refused if that has changed, so no fire time is decided twice. The new firings are *open*.
 2. With "confirm", a node reports that Kafka has acknowledged the tasks, which closes the firings. A leader that finds
    an open firing stores its task again under the same key.
 
@@ -84,7 +84,7 @@ class SchedulesTable:
                 return self._run(self._existing(name), key, context)
             case [int(), "fire", str(name), int(number), int(after_ms), int(through_ms), skipped, list(flat)]:
                 found = self._existing(name)
-                if (found.number, found.decided_ms) != (number, after_ms):
+                if (found.number, found.decided_through_ms) != (number, after_ms):
                     raise CommandRefused(f"schedule {name!r} was changed, or decided by another node")
                 return self._fire(found, through_ms, _skipped(skipped), _firings(flat), context)
             case [int(), "confirm", str(name), list(keys)]:
@@ -109,17 +109,22 @@ class SchedulesTable:
         is_one_time = bool(schedule.at_ms)
         start_ms = 0 if is_one_time else now_ms
         fresh = ScheduleState(
-            schedule=schedule, number=self._number, who=who, added_ms=now_ms, changed_ms=now_ms, decided_ms=start_ms
+            schedule=schedule,
+            number=self._number,
+            who=who,
+            added_ms=now_ms,
+            changed_ms=now_ms,
+            decided_through_ms=start_ms,
         )
         if before is not None:
             # A replacement with the same fire times continues where the old schedule was. One with other fire times
-            # starts like a new schedule, except that a recurring one never goes back before `decided_ms`.
+            # starts like a new schedule, except that a recurring one never goes back before `decided_through_ms`.
             has_same_times = times_of(before.schedule) == times_of(schedule)
-            restart_ms = start_ms if is_one_time else max(start_ms, before.decided_ms)
+            restart_ms = start_ms if is_one_time else max(start_ms, before.decided_through_ms)
             fresh = replace(
                 fresh,
                 added_ms=before.added_ms if has_same_times else now_ms,
-                decided_ms=before.decided_ms if has_same_times else restart_ms,
+                decided_through_ms=before.decided_through_ms if has_same_times else restart_ms,
                 is_paused=before.is_paused,
                 fired=before.fired,
                 last=before.last,
@@ -143,8 +148,12 @@ class SchedulesTable:
         if state.is_paused == is_paused:
             return False
         # A recurring schedule that is resumed does not catch up on the fire times of its pause.
-        decided_ms = state.decided_ms if is_paused or state.schedule.at_ms else max(now_ms, state.decided_ms)
-        self._put(replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_ms=decided_ms))
+        decided_through_ms = (
+            state.decided_through_ms if is_paused or state.schedule.at_ms else max(now_ms, state.decided_through_ms)
+        )
+        self._put(
+            replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_through_ms=decided_through_ms)
+        )
         return True
 
     def _run(self, state: ScheduleState, key: int, context: Context) -> int:
@@ -168,9 +177,9 @@ class SchedulesTable:
         context: Context,
     ) -> bool:
         """Record the decision on all fire times up to `through_ms`, and open their firings."""
-        times = [state.decided_ms, *(one.time_ms for one in firings)]
+        times = [state.decided_through_ms, *(one.time_ms for one in firings)]
         are_ascending = all(sooner < later for sooner, later in pairwise(times))
-        is_valid_end = times[-1] <= through_ms <= TIME_MS_MAX and state.decided_ms < through_ms
+        is_valid_end = times[-1] <= through_ms <= TIME_MS_MAX and state.decided_through_ms < through_ms
         if not (are_ascending and is_valid_end):
             raise CommandRefused("fire times do not rise")
         _check_keys([one.key for one in firings], context)
@@ -178,7 +187,7 @@ class SchedulesTable:
         self._put(
             replace(
                 state,
-                decided_ms=through_ms,
+                decided_through_ms=through_ms,
                 fired=state.fired + len(firings),
                 skipped=skipped or state.skipped,
                 open=(*state.open, *firings),
@@ -264,16 +273,16 @@ def fire(state: ScheduleState, through_ms: int, firings: Sequence[Firing], skipp
     """Return the command that decides all fire times up to `through_ms`: `firings` fire, and the rest are skipped."""
     flat = [number for one in firings for number in one]
     skipped_row = None if skipped is None else list(skipped)
-    return [OPCODE, "fire", state.schedule.name, state.number, state.decided_ms, through_ms, skipped_row, flat]
+    return [OPCODE, "fire", state.schedule.name, state.number, state.decided_through_ms, through_ms, skipped_row, flat]
 
 
-def overtake(state: ScheduleState) -> list[Any]:
-    """Return a command that fires nothing, but advances `decided_ms` by one millisecond.
+def fence_firings(state: ScheduleState) -> list[Any]:
+    """Return a command that fires nothing, but advances `decided_through_ms` by one millisecond.
 
     Any "fire" command that was built from `state` and is applied later is then refused. This is used after a pause,
     which the leader may not have seen yet.
     """
-    return fire(state, state.decided_ms + 1, (), None)
+    return fire(state, state.decided_through_ms + 1, (), None)
 
 
 def confirm(name: str, keys: Sequence[int]) -> list[Any]:

@@ -91,7 +91,7 @@ class OrderTable:
         """Whether the ledger leaves this table out of snapshots."""
         return not self.number
 
-    def listed(self, order: int) -> KeyList:
+    def keys_of(self, order: int) -> KeyList:
         """Return the keys of an order, some of which may be executed."""
         return KeyList(self._lists.get(order) or b"")
 
@@ -139,7 +139,7 @@ class OrderTable:
             by_order.setdefault(order, {})[key] = key in executed
         compactions = 0
         for order, keys in by_order.items():
-            listed = self.listed(order)
+            listed = self.keys_of(order)
             stored_length = len(listed)
             listed.delete(0, listed.first_unfinished(are_executed))
             if len(listed) + len(keys) > TASKS_PER_ORDER_MAX and compactions < COMPACTIONS_MAX:

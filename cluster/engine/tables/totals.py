@@ -19,7 +19,7 @@ RATE_UNITS = 1000  # a rate of one start per minute is this many units, so that 
 
 def totals_of(state: LimitsState) -> Mapping[str, int]:
     """Return the concurrency and rate limits that nodes divide among themselves, by `total:NAME` or `rate:NAME`."""
-    return {str(one): change.value or 1 for one, change in state.numbers.items() if one.kind in (Kind.TOTAL, Kind.RATE)}
+    return {str(one): change.value or 1 for one, change in state.limits.items() if one.kind in (Kind.TOTAL, Kind.RATE)}
 
 
 def tenants_of(state: LimitsState) -> Mapping[str, int]:
@@ -27,7 +27,7 @@ def tenants_of(state: LimitsState) -> Mapping[str, int]:
     return state.values(Kind.TENANT)
 
 
-def within(limits: Limits, totals: Collection[str], shares: Mapping[str, int]) -> Limits:
+def restrict_to_shares(limits: Limits, totals: Collection[str], shares: Mapping[str, int]) -> Limits:
     """Restrict `limits` to this node's `shares` of the `totals`. A total without a share allows nothing."""
     handlers, rates = dict(limits.handlers or {}), {}
     for subject in totals:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from quorate.cluster.engine.load.backlog_counts import ClusterBacklog
 from quorate.cluster.engine.tables.limit_commands import Verb
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.renames import refuse_rename
+from quorate.cluster.engine.tables.renames import rename_refusal
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.values.errors import Refused
@@ -64,7 +64,7 @@ class MissingHandlers:
                 self._changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
             return
         known = {*self._others.directory().handlers, *self._local_handlers}
-        if why := refuse_rename(self._rules().renames, old, new, known):
+        if why := rename_refusal(self._rules().renames, old, new, known):
             raise Refused(why)
         self._changes.rename(Verb.RENAME, old, new, who=who, timeout_s=timeout_s)
 

@@ -131,7 +131,7 @@ class Delayer:
             tasks=tasks_topic(prefix),
             queue=self._queue_of,
             tier=partial(delay_topic, prefix),
-            room=self._offer_capacity,
+            local_capacity=self._offer_capacity,
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
         )
         self._delay_flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from quorate.cluster.engine.schedules.firing_task import call_of
 from quorate.cluster.engine.schedules.schedule_check import checked
 from quorate.cluster.engine.schedules.schedule_page import page_of
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, change, overtake
+from quorate.cluster.engine.tables.schedules import SchedulesTable, add, change, fence_firings
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.schedule import Schedule, cron_warnings
@@ -57,7 +57,7 @@ class Schedules:
         """Make the ledger refuse any further firing of `name` that the leader decided on before it saw the pause."""
         while (state := self._table.get(name)) is not None and state.is_paused:
             try:
-                self._keys.command(overtake(state), timeout_s=max(0.0, deadline - time.monotonic()))
+                self._keys.command(fence_firings(state), timeout_s=max(0.0, deadline - time.monotonic()))
             except RefusedByLedger:  # such a firing was applied first
                 continue
             return

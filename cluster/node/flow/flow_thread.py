@@ -324,8 +324,8 @@ class FlowThread:
 
     def _publish(self, now: float) -> None:
         """Update the attributes that other threads read."""
-        if self._queues.tenants.has_news:
-            self._queues.tenants.has_news = False
+        if self._queues.tenants.has_demand_changed:
+            self._queues.tenants.has_demand_changed = False
             self.tenants_changed.set()
         if now >= self._next_publish_at:
             self._next_publish_at, state = now + TICK_S, self._tasks.state

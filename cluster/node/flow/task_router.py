@@ -93,7 +93,7 @@ class TaskRouter:
         origin, offset, value = entry
         envelope = decode_envelope(value)
         task = task_of(key, envelope, origin.queue.priority)
-        return Record(task, envelope.after, origin, offset, self._terms.terms_if_any(envelope.handler), value)
+        return Record(task, envelope.after, origin, offset, self._terms.terms_or_fallback(envelope.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
         """Process successful runs that returned None. `run_s` has the run times of the long ones, by key.

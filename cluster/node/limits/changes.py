@@ -21,7 +21,7 @@ from typing import Any
 
 from quorate.cluster.engine.tables import legacy_limits
 from quorate.cluster.engine.tables.cluster_version import VersionTable
-from quorate.cluster.engine.tables.drains import drained_nodes, refuse_drain
+from quorate.cluster.engine.tables.drains import drain_refusal, drained_nodes
 from quorate.cluster.engine.tables.limit_commands import (
     CLUSTER_WIDE,
     Change,
@@ -131,7 +131,7 @@ class OperatorChanges:
         keys = self._keys
         connected = keys.linked() | {keys.statistics().node}  # including this node
         drained = drained_nodes(self._limits.state())
-        if why := refuse_drain(node, known=keys.nodes(), linked=connected, drained=drained):
+        if why := drain_refusal(node, known=keys.nodes(), linked=connected, drained=drained):
             raise Refused(why)
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Mapping
 from quorate.cluster.engine.tables.limit_commands import Kind
 from quorate.cluster.engine.tables.limits import LimitsState, LimitsTable
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.totals import totals_of, within
+from quorate.cluster.engine.tables.totals import restrict_to_shares, totals_of
 from quorate.executor import Executor, Lane
 
 LOGGED_MAX = 50  # a node that catches up on many changes logs only this many of the newest
@@ -67,7 +67,7 @@ class LimitsInForce:
     def apply(self, executor: Executor) -> None:
         """Give the executor the newest limits. Only one thread may call this."""
         state, before = self.table.state, self.applied
-        if state.number == before.number:  # the number of the newest change
+        if state.last_change_number == before.last_change_number:
             return
         self._executor_state = state
         self._update_executor(executor)
@@ -82,7 +82,7 @@ class LimitsInForce:
         with self._applied_changed:
             self.applied = state
             self._applied_changed.notify_all()
-        for change in [one for one in state.history if one.number > before.number][-LOGGED_MAX:]:
+        for change in [one for one in state.history if one.number > before.last_change_number][-LOGGED_MAX:]:
             _log.info(
                 "limit_changed number=%d who=%s at_ms=%d what=%s subject=%s value=%s",
                 change.number,
@@ -102,9 +102,9 @@ class LimitsInForce:
         with self._executor_lock:
             state = self._executor_state
             node_limits, cluster_limits = state.for_executor(), totals_of(state)
-            executor.tune(within(node_limits, cluster_limits, self._shares))
+            executor.tune(restrict_to_shares(node_limits, cluster_limits, self._shares))
 
     def await_applied(self, number: int, timeout_s: float) -> None:
         """Wait until the change with this number applies on this node, or until the timeout."""
         with self._applied_changed:
-            self._applied_changed.wait_for(lambda: self.applied.number >= number, timeout_s)
+            self._applied_changed.wait_for(lambda: self.applied.last_change_number >= number, timeout_s)

@@ -13,7 +13,7 @@ def limits_view(state: LimitsState) -> LimitsView:
     """Return the view. `numbers` are the numeric limits, and drained nodes are listed among the pauses."""
     paused = sorted([*state.paused.values(), *state.drains.values()], key=lambda change: change.number)
     return LimitsView(
-        numbers=_changes(state.numbers.values()),
+        numbers=_changes(state.limits.values()),
         paused=_changes(paused),
         purged=_changes(state.purged.values()),
         history=_changes(state.history),

@@ -143,7 +143,7 @@ class PartitionKeeper:
             # The table does not list this node as a drained volunteer, so it is done only if it has left altogether.
             return not self._assigned and session not in state.sessions
         # A drained volunteer is done when its readers have only numbers that it still owns, and none is about to move.
-        owned = {number: each for number, each in enumerate(state.numbers) if each.session == session}
+        owned = {number: each for number, each in enumerate(state.ownerships) if each.session == session}
         return owned.keys() >= self._assigned.keys() and not any(each.is_leaving for each in owned.values())
 
     @property
@@ -204,7 +204,9 @@ class PartitionKeeper:
         self._assign(self._node_grants.grants, released)
         if command is None:
             # A number's `target` is the session that should own it, and its `session` is the current owner.
-            expects_more = any(each.target == node.session and each.session != node.session for each in state.numbers)
+            expects_more = any(
+                each.target == node.session and each.session != node.session for each in state.ownerships
+            )
             if node.session in state.volunteers and not expects_more:
                 self._fully_assigned_session = node.session
         elif may_propose:

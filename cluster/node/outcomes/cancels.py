@@ -15,7 +15,12 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked, silent
+from quorate.cluster.engine.cancels.cancel_answer import (
+    LedgerFacts,
+    can_mark_cancelled,
+    decide_answer,
+    unacknowledged_sessions,
+)
 from quorate.cluster.engine.tables.cancels import CancelsTable, unwanted
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.outcomes.history import TaskHistory
@@ -53,7 +58,7 @@ class Cancels:
         after_acks = self._ledger_facts(keys)
         # A silent node may be running one of the tasks, so nothing can be marked until it has acknowledged.
         if not silent_sessions:
-            self._mark([one.key for one in after_acks if may_be_marked(one, started, session_names)], deadline)
+            self._mark([one.key for one in after_acks if can_mark_cancelled(one, started, session_names)], deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
         after_marks = self._ledger_facts(keys)
         # Marking a task removes its claim, so the attempt number comes from the two earlier reads.
@@ -83,7 +88,7 @@ class Cancels:
         deadline, pause_s = time.monotonic() + timeout_s, PAUSE_S
         while True:
             open_sessions = [one.number for one in self._ledger.sessions() if one.open]
-            unacknowledged = silent(self._table.state, number, open_sessions)
+            unacknowledged = unacknowledged_sessions(self._table.state, number, open_sessions)
             if not unacknowledged or time.monotonic() >= deadline:
                 return unacknowledged
             time.sleep(pause_s)

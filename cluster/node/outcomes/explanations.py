@@ -193,7 +193,7 @@ class Explanations:
         Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
         """
         # The table negates a task's key until its record is confirmed to be in Kafka. Such tasks count here too.
-        unfinished = [abs(key) for key in self._orders.listed(order).unfinished(self._keys.executed)]
+        unfinished = [abs(key) for key in self._orders.keys_of(order).unfinished(self._keys.executed)]
         if facts.status.key not in unfinished[1:]:
             return facts
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))
@@ -208,7 +208,8 @@ class Explanations:
             lane = local.lane  # more current than `lane_for`, which learns only from finished runs
         # A task is *in doubt* if it is unknown whether an attempt took effect, and an operator must decide.
         doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
-        cluster_limits = totals_of(limits)  # by "total:HANDLER" for concurrency, and by "rate:HANDLER" for rate limits
+        # Keyed by "total:HANDLER" for concurrency, and by "rate:HANDLER" for rate limits.
+        cluster_limits = totals_of(limits)
         return replace(
             facts,
             paused=_changes_for(limits.paused.values(), subjects),

@@ -15,7 +15,7 @@ import threading
 import time
 from collections.abc import Sequence
 
-from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, refuse_filter
+from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, validate_filter
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
 from quorate.cluster.node.flow.run_notes import RunNotes
@@ -68,7 +68,7 @@ class TaskHistory:
 
     def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
-        refuse_filter(run_filter)  # raises only if the filter is invalid
+        validate_filter(run_filter)
         position = parse_cursor(cursor)
         if not self._is_enabled:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 
-from quorate.cluster.engine.outcomes.queue_messages import OpenPart, Reply
+from quorate.cluster.engine.outcomes.queue_messages import PartitionOffsets, Reply
 from quorate.cluster.engine.outcomes.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.values.log.records import PartitionId
@@ -71,7 +71,7 @@ class LocalTasks:
         collector.add(self._running(query))
         return Reply(tasks=collector.page().tasks, stop=collector.stop)
 
-    def _unfinished_offsets(self, query: Query) -> list[OpenPart]:
+    def _unfinished_offsets(self, query: Query) -> list[PartitionOffsets]:
         """Return, per partition, the offsets of the matching unfinished tasks that follow the query's cursor."""
         cursor, found = parse_offsets(query.cursor), []
         for partition, offsets in sorted(self._flow.open_offsets(query.handler, query.tenant).items()):
@@ -82,7 +82,9 @@ class LocalTasks:
         included, is_truncated = found[:PARTITIONS_MAX], len(found) > PARTITIONS_MAX
         per_partition = min(query.limit, OFFSETS_MAX // max(1, len(included)))
         return [
-            OpenPart(name, list(islice(offsets, per_partition)), has_more=is_truncated or len(offsets) > per_partition)
+            PartitionOffsets(
+                name, list(islice(offsets, per_partition)), has_more=is_truncated or len(offsets) > per_partition
+            )
             for name, offsets in included
         ]
 

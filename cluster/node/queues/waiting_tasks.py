@@ -1,8 +1,8 @@
 """Reads the records of waiting tasks from Kafka, at the offsets that the partition owners have reported.
 
-Each `OpenPart` has the reported offsets of one partition. Tasks that are running or finished are left out. `KeyService`
-is this node's access to the ledger, the state that Raft replicates. It has the outcomes of tasks, and a *claim* for
-each task that a node has taken to run.
+Each `PartitionOffsets` has the reported offsets of one partition. Tasks that are running or finished are left out.
+`KeyService` is this node's access to the ledger, the state that Raft replicates. It has the outcomes of tasks, and a
+*claim* for each task that a node has taken to run.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 from collections.abc import Container, Sequence
 from contextlib import closing
 
-from quorate.cluster.engine.outcomes.queue_messages import OpenPart
+from quorate.cluster.engine.outcomes.queue_messages import PartitionOffsets
 from quorate.cluster.engine.outcomes.unfinished_pages import PAGE_BYTES_MAX, PartitionRows, Query, size_of
 from quorate.cluster.kafka.queries.chosen_records import read_chosen
 from quorate.cluster.node.queues.local_tasks import named_partition
@@ -33,7 +33,7 @@ class WaitingTasks:
         self._kafka, self._prefix, self._keys = kafka, prefix, keys
 
     def read(
-        self, query: Query, parts: Sequence[OpenPart], running: Container[int], timeout_s: float
+        self, query: Query, parts: Sequence[PartitionOffsets], running: Container[int], timeout_s: float
     ) -> dict[str, PartitionRows]:
         """Return the waiting tasks by partition name, as far as time and memory allow. Raises `Unavailable`."""
         by_partition = {named_partition(self._prefix, part.name): part for part in parts}

@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 from quorate.cluster.engine.load.admission import Admission
 from quorate.cluster.engine.load.backlog_counts import ClusterBacklog, LaneBacklog
-from quorate.cluster.engine.members.call_check import other_function, refuse_call
+from quorate.cluster.engine.members.call_check import call_refusal, module_mismatch_warning
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -212,7 +212,7 @@ class Submits:
         warnings = {
             (handler, module): warning
             for handler, module in set(map(_handler_and_module, tasks))
-            if module and (warning := other_function(handler, module, self._modules(handler)))
+            if module and (warning := module_mismatch_warning(handler, module, self._modules(handler)))
         }
         if not warnings:
             return answers
@@ -409,7 +409,7 @@ class Submits:
         """Refuse arguments that do not fit the handler's parameters."""
         local = self._handlers.get(handler)
         versions = {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
-        reason = refuse_call(handler, versions, call, unsure)
+        reason = call_refusal(handler, versions, call, unsure)
         return None if reason is None else Submitted(key=0, error=reason, code="invalid")
 
     def _refusal(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:

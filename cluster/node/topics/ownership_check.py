@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.cluster.engine.members.takeover import why_no_takeover
+from quorate.cluster.engine.members.takeover import takeover_refusal
 from quorate.cluster.engine.tables.all_tables import new_tables
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.node.topics.topics_owner import IDENTITY, has_issued_keys, host_of
@@ -36,7 +36,7 @@ def why_refused(settings: NodeSettings) -> str:
         return ""
     if owner is None and not topic.were_used():
         return ""
-    return why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+    return takeover_refusal(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
 
 
 def _stored_ledger(directory: Path) -> StoredLedger | None:

@@ -26,7 +26,7 @@ import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
-from quorate.cluster.engine.members.takeover import UNOWNED, ForeignTopics, owner_is_running, why_no_takeover
+from quorate.cluster.engine.members.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, SILENCE_S, Heartbeat
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
@@ -232,7 +232,7 @@ class TopicsOwner:
     def _take_over(self, cluster: str, owner: Owner | None) -> None:
         """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
         settings, members = self._settings, self._keys.members()
-        refusal = why_no_takeover(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+        refusal = takeover_refusal(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
         if not refusal and self._owner_topic.is_in_use(RUNNING_S):
             refusal = owner_is_running(settings.prefix, owner)
         if self._owner_topic.read() != owner:

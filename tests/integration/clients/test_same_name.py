@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate import Client
-from quorate.cluster.engine.members.call_check import other_function
+from quorate.cluster.engine.members.call_check import module_mismatch_warning
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.local.local_cluster import LocalCluster
@@ -55,7 +55,7 @@ def test_the_caller_is_warned(kafka: str, topic_prefix: str, tmp_path: Path, mon
     ],
 )
 def test_only_an_evidently_different_module_is_warned_of(submitted: str, loaded: list[str], is_warned: bool) -> None:
-    assert bool(other_function("send", submitted, loaded)) == is_warned
+    assert bool(module_mismatch_warning("send", submitted, loaded)) == is_warned
 
 
 @pytest.mark.unit

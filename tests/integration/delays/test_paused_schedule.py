@@ -43,7 +43,7 @@ class ScheduleHarness:
     def decision(self) -> list[Any]:
         """Return the command with which the leader would now fire the schedule once."""
         before, [key] = self.state(), self.keys.reserve(1)
-        due_ms = before.decided_ms + 3_600_000
+        due_ms = before.decided_through_ms + 3_600_000
         return fire(before, due_ms, [Firing(due_ms, key)], None)
 
     def change(self, verb: str) -> None:

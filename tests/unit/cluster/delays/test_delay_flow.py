@@ -24,7 +24,11 @@ def no_task(_delayed: Delayed) -> str:
 @pytest.mark.parametrize("wait_s", [None, 15])
 def test_what_holds_no_task_is_buried_before_it_is_due(wait_s: int | None) -> None:
     places = Routes(
-        tasks="lane", queue=no_task, tier=str, room=lambda queue, wanted: 0, dead=lambda reason, value: ("dead", value)
+        tasks="lane",
+        queue=no_task,
+        tier=str,
+        local_capacity=lambda queue, wanted: 0,
+        dead=lambda reason, value: ("dead", value),
     )
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys))
     spot = TierPartition("t.delay", 0, 1)
@@ -43,7 +47,7 @@ def test_tasks_that_got_the_offsets_of_lost_ones_fire_too() -> None:
         tasks="lane",
         queue=lambda _: QueueId("h"),
         tier=str,
-        room=lambda queue, wanted: 0,
+        local_capacity=lambda queue, wanted: 0,
         dead=lambda reason, value: ("", b""),
     )
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys))
@@ -75,7 +79,7 @@ def test_a_partition_is_resumed_again_until_its_record_comes() -> None:
         tasks="lane",
         queue=lambda _: QueueId("h"),
         tier=str,
-        room=lambda queue, wanted: 0,
+        local_capacity=lambda queue, wanted: 0,
         dead=lambda reason, value: ("", b""),
     )
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys))
@@ -105,7 +109,11 @@ def test_a_log_is_shorter_when_a_later_leader_gives_an_offset_again() -> None:
 
 def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires() -> None:
     places = Routes(
-        tasks="tasks", queue=lambda _: QueueId("h"), tier=str, room=lambda *_: 0, dead=lambda *_: ("dead", b"")
+        tasks="tasks",
+        queue=lambda _: QueueId("h"),
+        tier=str,
+        local_capacity=lambda *_: 0,
+        dead=lambda *_: ("dead", b""),
     )
     old, retry = (Delayed(NOW_MS + 100, "normal", value) for value in (b"first attempt", b"second attempt"))
     flow = DelayFlow(places, executed=lambda keys: [False] * len(keys), is_confirmed=replacement_of(7, old).__eq__)

@@ -25,10 +25,12 @@ pytestmark = pytest.mark.unit
 SECOND, HOUR = 1000, 3_600_000
 
 
-def state(decided_ms: int = 0, **content: Any) -> ScheduleState:
+def state(decided_through_ms: int = 0, **content: Any) -> ScheduleState:
     """Due each second unless told otherwise."""
     told = Schedule(**{"name": "s", "handler": "h", "arguments": b"", "every_ms": SECOND, **content})
-    return ScheduleState(schedule=told, number=1, who="me", added_ms=0, changed_ms=0, decided_ms=decided_ms)
+    return ScheduleState(
+        schedule=told, number=1, who="me", added_ms=0, changed_ms=0, decided_through_ms=decided_through_ms
+    )
 
 
 def decision(one: ScheduleState, now_ms: int, executed: Collection[int] = ()) -> Decision | None:
@@ -120,7 +122,7 @@ def test_jitter_delays_each_firing_by_its_own_part_and_keeps_their_order() -> No
         found = decision(one, now_ms)
         if found is not None:
             fired += [(time_ms, now_ms) for time_ms in found.times]
-            one = replace(one, decided_ms=found.through_ms)
+            one = replace(one, decided_through_ms=found.through_ms)
     assert [time_ms for time_ms, _ in fired] == [n * 10_000 for n in range(1, len(fired) + 1)]
     assert all(0 <= now_ms - time_ms - delay < 100 for (time_ms, now_ms), delay in zip(fired, delays, strict=False))
 
@@ -133,7 +135,7 @@ def test_with_jitter_longer_than_the_interval_nothing_is_lost() -> None:
         if found is not None:
             assert found.skipped is None
             fired += found.times
-            one = replace(one, decided_ms=found.through_ms)
+            one = replace(one, decided_through_ms=found.through_ms)
     assert fired == [n * 60_000 for n in range(1, len(fired) + 1)]
     assert len(fired) > 100
 
@@ -146,7 +148,7 @@ def test_the_agenda_names_what_is_due_and_forgets_what_is_gone() -> None:
     assert agenda.due(SECOND - 1, 10) == []
     assert [entry.state for entry in agenda.due(HOUR, 10)] == [fast, slow]
     assert [entry.state for entry in agenda.due(HOUR, 1)] == [fast]  # still: nothing was decided
-    later = replace(fast, decided_ms=HOUR, open=(Firing(HOUR, 3),))
+    later = replace(fast, decided_through_ms=HOUR, open=(Firing(HOUR, 3),))
     agenda.follow({"fast": later, "slow": slow})
     assert [entry.state for entry in agenda.due(HOUR, 10)] == [slow]
     assert agenda.open == {"fast"}

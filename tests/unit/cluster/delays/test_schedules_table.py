@@ -49,10 +49,10 @@ def table() -> Table:
     return made
 
 
-def decided_ms(table: Table) -> int:
+def decided_through_ms(table: Table) -> int:
     state = table.get("s")
     assert state is not None
-    return state.decided_ms
+    return state.decided_through_ms
 
 
 def test_the_same_content_is_the_same_schedule_and_other_content_needs_a_word(table: Table) -> None:
@@ -70,7 +70,7 @@ def test_nobody_fires_again_what_a_clock_ahead_has_fired(table: Table) -> None:
     table.fire(9000, Firing(9000, 1))
     for command in (pause("s", "me"), resume("s", "me"), add(replace(HOURLY, handler="g"), "me", is_replacing=True)):
         table.do(command, 5000)
-        assert decided_ms(table) == 9000
+        assert decided_through_ms(table) == 9000
 
 
 def test_what_falls_into_a_pause_is_dropped_but_a_single_time_waits(table: Table) -> None:
@@ -79,7 +79,7 @@ def test_what_falls_into_a_pause_is_dropped_but_a_single_time_waits(table: Table
         table.do(pause(name, "me"), 1500)
         table.do(resume(name, "me"), 5000)
     states = table.states()
-    assert (states["s"].decided_ms, states["once"].decided_ms) == (5000, 0)
+    assert (states["s"].decided_through_ms, states["once"].decided_through_ms) == (5000, 0)
 
 
 def test_run_now_is_safe_to_repeat_with_its_key(table: Table) -> None:
@@ -134,4 +134,6 @@ def test_who_replaces_the_arguments_only_loses_no_firing_and_has_none_again(tabl
     after = table.get("s")
     assert before is not None
     assert after is not None
-    assert (after.added_ms, after.decided_ms) == (before.added_ms, before.decided_ms) == (1000, 3_601_000)
+    assert (
+        (after.added_ms, after.decided_through_ms) == (before.added_ms, before.decided_through_ms) == (1000, 3_601_000)
+    )

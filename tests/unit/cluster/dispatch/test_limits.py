@@ -60,7 +60,7 @@ def test_what_is_set_is_in_force_with_who_and_when_until_it_is_cleared(ledger: L
     ledger.do("set", "lane:io-long", 7, who="bob@desk")
     limits = ledger.table.state.for_executor()
     assert (limits.handlers, limits.lanes) == ({"pdf": 3}, {Lane.IO_LONG: 7})
-    by_whom = {str(change.subject): (change.who, change.at_ms) for change in ledger.table.state.numbers.values()}
+    by_whom = {str(change.subject): (change.who, change.at_ms) for change in ledger.table.state.limits.values()}
     assert by_whom == {"handler:pdf": ("ann@desk", 1000), "lane:io-long": ("bob@desk", 2000)}
     ledger.do("clear", "handler:pdf")
     assert ledger.table.state.for_executor().handlers == {}
@@ -146,7 +146,7 @@ def test_what_makes_no_sense_is_refused_in_a_sentence_and_changes_nothing(
 ) -> None:
     with pytest.raises(CommandRefused, match=said):
         ledger.do(verb, subject, value)
-    assert ledger.table.state.number == 0
+    assert ledger.table.state.last_change_number == 0
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ def test_history_keeps_the_newest_and_counts_all(ledger: Ledger) -> None:
         ledger.do("set", "loop-tasks", 1 + value)
     state = ledger.table.state
     assert len(state.history) == HISTORY_MAX
-    assert state.history[-1].number == state.number == HISTORY_MAX + 5
+    assert state.history[-1].number == state.last_change_number == HISTORY_MAX + 5
 
 
 def test_a_snapshot_holds_everything_as_it_was_when_it_was_frozen(ledger: Ledger) -> None:
@@ -204,7 +204,7 @@ def test_a_snapshot_holds_everything_as_it_was_when_it_was_frozen(ledger: Ledger
 def test_a_snapshot_from_before_limits_existed_is_read_as_no_limits(ledger: Ledger) -> None:
     ledger.do("set", "workers", 2)
     ledger.table.load([], 0)
-    assert ledger.table.state.number == 0
+    assert ledger.table.state.last_change_number == 0
 
 
 def test_a_rate_of_a_thousand_per_second_is_accepted_and_survives_a_snapshot(ledger: Ledger) -> None:
@@ -236,9 +236,9 @@ def test_names_that_look_like_the_old_encodings_mean_only_themselves(ledger: Led
 @pytest.mark.parametrize("subject", ["total:a", "rate:a", "tenant:a", "total:"])
 def test_a_typed_command_clears_what_an_old_command_set(ledger: Ledger, subject: str) -> None:
     ledger.table.apply(legacy_limits.command(parse_change("set", subject, 1, "ann")), context(1))
-    assert list(map(str, ledger.table.state.numbers)) == [subject]
+    assert list(map(str, ledger.table.state.limits)) == [subject]
     ledger.do("clear", subject)
-    assert not ledger.table.state.numbers
+    assert not ledger.table.state.limits
 
 
 def test_the_listener_sees_the_new_rules() -> None:

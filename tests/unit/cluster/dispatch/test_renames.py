@@ -10,7 +10,7 @@ from quorate.cluster.engine.outcomes.dead_search import retry_of_dead
 from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb, parse_change
 from quorate.cluster.engine.tables.limits import LimitsState, changed
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
-from quorate.cluster.engine.tables.renames import Rename, new_name, refuse_rename, renames_of
+from quorate.cluster.engine.tables.renames import Rename, new_name, rename_refusal, renames_of
 from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope, decode_envelope
 
 pytestmark = pytest.mark.unit
@@ -56,7 +56,7 @@ def test_a_task_runs_under_the_next_name_that_some_node_has(known: str, found: s
     ],
 )
 def test_a_rename_that_makes_no_sense_is_refused(old: str, new: str, why: str) -> None:
-    refused = refuse_rename(renames_of(state_of(("old", "b"))), old, new, {"b", "x", "old"})
+    refused = rename_refusal(renames_of(state_of(("old", "b"))), old, new, {"b", "x", "old"})
     assert why in refused
     assert bool(why) == bool(refused)
 

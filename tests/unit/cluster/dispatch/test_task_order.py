@@ -80,7 +80,7 @@ def test_a_confirmed_key_never_gains_a_predecessor_and_stays_until_it_is_execute
         before |= {pair: set(range(13)) for pair in pairs if step == "confirm" and pair not in before}
         for (order, key), earlier in before.items():
             if key not in ledger.executed:
-                listed = list(ledger.table.listed(order))
+                listed = list(ledger.table.keys_of(order))
                 assert len(set(map(abs, listed))) == len(listed)
                 now = set(map(abs, listed[: listed.index(key)]))
                 assert now <= earlier
@@ -95,11 +95,11 @@ def test_a_submit_keeps_its_position_while_it_is_repeated_and_is_skipped_afterwa
         ledger.apply(append([(7, 1)]))
         ledger.look(now)
     ledger.look(98 + SKIP_AFTER_S)
-    assert list(ledger.table.listed(7)) == [-1, 2]
+    assert list(ledger.table.keys_of(7)) == [-1, 2]
     ledger.look(99 + SKIP_AFTER_S)
-    assert list(ledger.table.listed(7)) == [2]
+    assert list(ledger.table.keys_of(7)) == [2]
     ledger.apply(confirm([(7, 1)]))
-    assert list(ledger.table.listed(7)) == [2, 1]
+    assert list(ledger.table.keys_of(7)) == [2, 1]
 
 
 def test_finished_orders_leave_the_table() -> None:

@@ -24,7 +24,7 @@ def grant(limits: TenantLimits, held: dict[str, Share], now: float = 0.0) -> Non
 
 def granted(*queues: QueueId) -> tuple[TenantLimits, dict[str, Share]]:
     limits, held = TenantLimits(), dict[str, Share]()
-    assert [limits.room(queue, 2, 0.0) for queue in queues] == [0] * len(queues)
+    assert [limits.capacity(queue, 2, 0.0) for queue in queues] == [0] * len(queues)
     grant(limits, held)
     assert list(limits.woken) == list(queues)
     limits.woken.clear()
@@ -33,30 +33,30 @@ def granted(*queues: QueueId) -> tuple[TenantLimits, dict[str, Share]]:
 
 def test_a_tenant_at_its_limit_blocks_no_other_and_is_woken_when_a_task_ends() -> None:
     limits, _ = granted(ANN, BOB)
-    limits.count(ANN, 2)
-    assert (limits.room(ANN, 2, 0.0), limits.room(BOB, 2, 0.0)) == (0, 2)
-    limits.count(ANN, -1)
+    limits.add_running(ANN, 2)
+    assert (limits.capacity(ANN, 2, 0.0), limits.capacity(BOB, 2, 0.0)) == (0, 2)
+    limits.add_running(ANN, -1)
     assert list(limits.woken) == [ANN]
-    assert limits.room(ANN, 2, 0.0) == 1
+    assert limits.capacity(ANN, 2, 0.0) == 1
 
 
 def test_the_queues_of_a_tenant_share_its_limit() -> None:
     limits, _ = granted(ANN)
-    limits.count(ANN._replace(priority="high"), 2)
-    assert limits.room(ANN, 2, 0.0) == 0
+    limits.add_running(ANN._replace(priority="high"), 2)
+    assert limits.capacity(ANN, 2, 0.0) == 0
 
 
 def test_a_lowered_limit_applies_before_the_ledger_is_asked() -> None:
-    assert granted(ANN)[0].room(ANN, 1, 0.0) == 1
+    assert granted(ANN)[0].capacity(ANN, 1, 0.0) == 1
 
 
 def test_the_share_is_kept_until_the_last_task_has_ended() -> None:
     limits, held = granted(ANN)
-    limits.count(ANN, 1)
-    limits.exhausted(ANN)
+    limits.add_running(ANN, 1)
+    limits.mark_empty(ANN)
     grant(limits, held)
     assert subject_of(ANN) in held
-    limits.count(ANN, -1)
+    limits.add_running(ANN, -1)
     grant(limits, held)
     assert not held
 
@@ -64,7 +64,7 @@ def test_the_share_is_kept_until_the_last_task_has_ended() -> None:
 def test_nothing_starts_without_a_lease_and_the_queue_is_woken_afterward() -> None:
     limits, held = granted(ANN)
     limits.stop()
-    assert limits.room(ANN, 2, 0.0) == 0
+    assert limits.capacity(ANN, 2, 0.0) == 0
     grant(limits, held)
     assert list(limits.woken) == [ANN]
 
@@ -77,14 +77,14 @@ def test_more_tenants_than_the_ledger_takes_all_get_turns(count: int) -> None:
     served: list[set[QueueId]] = [set(), set()]
     for step in range(64):
         now, woken, limits.woken = step * TURN_S / 4, limits.woken, {}
-        started = [queue for queue in woken if limits.room(queue, 1, now)]
+        started = [queue for queue in woken if limits.capacity(queue, 1, now)]
         for queue in started:
-            limits.count(queue, 1)
-            assert not limits.room(queue, 1, now)
+            limits.add_running(queue, 1)
+            assert not limits.capacity(queue, 1, now)
         grant(limits, held, now)
         assert len(held) <= SUBJECTS_MAX
         for queue in started:
-            limits.count(queue, -1)
+            limits.add_running(queue, -1)
         served[step // 32].update(started)
     assert served == [set(queues)] * 2
 
@@ -109,10 +109,10 @@ def test_a_tenant_whose_limit_is_fully_held_by_another_node_delays_no_other_tena
 
     ledger.do(operations.share([ShareRow(subject_of(ANN), 2, 2, 2)]), other)
     for queue in (ANN, BOB):
-        limits.room(queue, 2, 0.0)
+        limits.capacity(queue, 2, 0.0)
         negotiate()
-    assert (limits.room(ANN, 2, 0.0), limits.room(BOB, 2, 0.0)) == (0, 2)
+    assert (limits.capacity(ANN, 2, 0.0), limits.capacity(BOB, 2, 0.0)) == (0, 2)
 
     ledger.do(operations.share([ShareRow(subject_of(ANN), 2, 1, 2)]), other)
     negotiate()
-    assert limits.room(ANN, 2, 0.0) == 1
+    assert limits.capacity(ANN, 2, 0.0) == 1

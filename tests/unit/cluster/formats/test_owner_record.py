@@ -1,7 +1,7 @@
 import msgpack
 import pytest
 
-from quorate.cluster.engine.members.takeover import token_of, why_no_takeover
+from quorate.cluster.engine.members.takeover import takeover_refusal, token_of
 from quorate.cluster.node.topics.ledger_rebuild import covering_ranges
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
 
@@ -62,13 +62,13 @@ def test_a_change_of_nodes_keeps_what_is_known_about_a_lost_ledger() -> None:
 def test_only_the_same_deployment_takes_over_without_a_token(
     owner: Owner | None, members: list[str], host: str, is_allowed: bool
 ) -> None:
-    why = why_no_takeover("shop", owner, members, host, "")
+    why = takeover_refusal("shop", owner, members, host, "")
     assert why == "" if is_allowed else why.endswith(f"--take-over-topics {token_of(owner)}")
-    assert why_no_takeover("shop", owner, members, host, token_of(owner)) == ""
+    assert takeover_refusal("shop", owner, members, host, token_of(owner)) == ""
 
 
 def test_a_token_does_not_work_again_after_the_owner_has_taken_its_topics_back() -> None:
-    why = why_no_takeover("shop", PRODUCTION._replace(offset=2), ["x:1"], "", token_of(PRODUCTION))
+    why = takeover_refusal("shop", PRODUCTION._replace(offset=2), ["x:1"], "", token_of(PRODUCTION))
     assert "does not name the current owner" in why
     assert "nodes a:1, b:1, c:1" in why
 

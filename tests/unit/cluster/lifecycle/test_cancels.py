@@ -7,7 +7,12 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, decide_answer, may_be_marked, silent
+from quorate.cluster.engine.cancels.cancel_answer import (
+    LedgerFacts,
+    can_mark_cancelled,
+    decide_answer,
+    unacknowledged_sessions,
+)
 from quorate.cluster.engine.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks, CancelReport, Interrupts
 from quorate.cluster.engine.tables import cancels
 from quorate.cluster.engine.tables.cancels import CancelRequest, CancelsState, CancelsTable, acknowledge, unwanted
@@ -280,10 +285,10 @@ def test_while_a_node_is_silent_nobody_says_that_it_does_not_run_there() -> None
     ],
 )
 def test_only_what_runs_nowhere_may_be_marked(one: LedgerFacts, begun: dict[int, int], may: bool) -> None:
-    assert may_be_marked(one, begun, SESSIONS.__getitem__) is may
+    assert can_mark_cancelled(one, begun, SESSIONS.__getitem__) is may
 
 
 def test_a_session_is_silent_until_it_has_looked_at_this_change() -> None:
     state = CancelsState(number=4, acknowledged={1: 4, 2: 3})
-    assert silent(state, 4, [1, 2, 3]) == [2, 3]
-    assert silent(state, 3, [1, 2]) == []
+    assert unacknowledged_sessions(state, 4, [1, 2, 3]) == [2, 3]
+    assert unacknowledged_sessions(state, 3, [1, 2]) == []

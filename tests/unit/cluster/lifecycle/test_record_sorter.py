@@ -124,7 +124,7 @@ def test_tasks_of_a_handler_that_promises_more_are_claimed_and_their_neighbours_
     short, claimed = world.sort((7, task("h")), (8, task("once")), (9, task("h")))
     assert short == [7, 9]
     (record,) = claimed
-    assert (record.task.key, record.offset, record.after, record.origin) == (8, 1, 0, ORIGIN)
+    assert (record.task.key, record.offset, record.failed_attempt, record.origin) == (8, 1, 0, ORIGIN)
     assert record.terms.guarantee is Guarantee.EXACTLY_ONCE
     assert record.value == task("once")
 
@@ -159,7 +159,7 @@ def test_retries_and_copies_are_claimed_with_what_their_options_say(world: World
     held = with_claim_required(task("h"))
     short, claimed = world.sort((1, task("h")), (2, again), (3, held))
     assert short == [1]
-    assert [(record.after, record.deaths) for record in claimed] == [(4, 2), (0, 0)]
+    assert [(record.failed_attempt, record.deaths) for record in claimed] == [(4, 2), (0, 0)]
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.members.call_check import refuse_call
+from quorate.cluster.engine.members.call_check import call_refusal
 from quorate.executor.encoding.payload import CallShape
 
 pytestmark = pytest.mark.unit
@@ -25,7 +25,7 @@ SLIPS = {
 @pytest.mark.parametrize("parameters", ["to, **more", "to"])
 @pytest.mark.parametrize(("name", "words"), SLIPS.items())
 def test_what_looks_like_an_option_is_not_given_to_a_handler(parameters: str, name: str, words: str) -> None:
-    refusal = refuse_call("mail", [parameters], CallShape(1, (name,)), unsure=(name,))
+    refusal = call_refusal("mail", [parameters], CallShape(1, (name,)), unsure=(name,))
     assert refusal is not None
     assert f"has no parameter {name!r}" in refusal
     assert words in refusal
@@ -33,18 +33,18 @@ def test_what_looks_like_an_option_is_not_given_to_a_handler(parameters: str, na
 
 @pytest.mark.parametrize("parameters", ["to, timeout=", "to, *, timeout", None])
 def test_a_handler_that_has_such_a_parameter_is_given_it(parameters: str | None) -> None:
-    assert refuse_call("fetch", [parameters], CallShape(1, ("timeout",)), unsure=("timeout",)) is None
+    assert call_refusal("fetch", [parameters], CallShape(1, ("timeout",)), unsure=("timeout",)) is None
 
 
 def test_options_apart_leave_all_names_to_the_handler() -> None:
-    assert refuse_call("mail", ["to, **more"], CallShape(1, ("countdown",))) is None
+    assert call_refusal("mail", ["to, **more"], CallShape(1, ("countdown",))) is None
 
 
 def test_a_missing_argument_is_named() -> None:
-    refusal = refuse_call("plain", ["to"], CallShape(0, ()))
+    refusal = call_refusal("plain", ["to"], CallShape(0, ()))
     assert refusal == "plain(to) cannot be called with these arguments: missing a required argument: 'to'"
 
 
 def test_one_version_that_takes_it_is_enough() -> None:
-    assert refuse_call("mail", ["to", "to, copy="], CallShape(1, ("copy",))) is None
-    assert refuse_call("mail", ["to", "to, copy="], CallShape(1, ("bcc",))) is not None
+    assert call_refusal("mail", ["to", "to, copy="], CallShape(1, ("copy",))) is None
+    assert call_refusal("mail", ["to", "to, copy="], CallShape(1, ("bcc",))) is not None

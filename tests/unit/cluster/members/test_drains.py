@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.tables.drains import drained_nodes, refuse_drain
+from quorate.cluster.engine.tables.drains import drain_refusal, drained_nodes
 from quorate.cluster.engine.tables.limit_commands import parse_change
 from quorate.cluster.engine.tables.limits import LimitsState, changed
 
@@ -21,7 +21,7 @@ def test_it_is_drained_until_that_is_undone() -> None:
 
 def test_the_last_node_that_takes_work_goes_on() -> None:
     known = ("a:1", "b:1", "c:1")
-    assert refuse_drain("a:1", known=known, linked=known, drained=()) == ""
-    assert refuse_drain("a:1", known=known, linked=known, drained=("a:1", "b:1")) == ""
-    assert "last node that accepts tasks" in refuse_drain("a:1", known=known, linked=("a:1", "b:1"), drained=("b:1",))
-    assert "the nodes are a:1, b:1, c:1" in refuse_drain("d:1", known=known, linked=known, drained=())
+    assert drain_refusal("a:1", known=known, linked=known, drained=()) == ""
+    assert drain_refusal("a:1", known=known, linked=known, drained=("a:1", "b:1")) == ""
+    assert "last node that accepts tasks" in drain_refusal("a:1", known=known, linked=("a:1", "b:1"), drained=("b:1",))
+    assert "the nodes are a:1, b:1, c:1" in drain_refusal("d:1", known=known, linked=known, drained=())

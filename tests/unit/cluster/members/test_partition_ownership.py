@@ -76,7 +76,7 @@ def test_a_grant_that_was_dropped_with_the_lease_comes_back_with_a_new_epoch() -
 def test_an_evicted_node_loses_its_numbers_immediately_and_volunteers_again() -> None:
     world = cluster("ab")
     world.apply(evict_command([world.nodes["a"].session]))
-    assert {each.session for each in world.table.state.numbers} == {world.nodes["b"].session}
+    assert {each.session for each in world.table.state.ownerships} == {world.nodes["b"].session}
     assert world.clean().count(False) == 3
     world.settle()
     assert world.counts() == {"a": 3, "b": 3}

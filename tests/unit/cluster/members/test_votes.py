@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.members.votes import Change, VoterReplacement, refuse_promotion
+from quorate.cluster.engine.members.votes import Change, VoterReplacement, promotion_refusal
 
 pytestmark = pytest.mark.unit
 
@@ -47,5 +47,5 @@ def test_nothing_is_changed_where_it_would_not_help(members: str, away: str, oth
     ],
 )
 def test_votes_are_odd_and_seven_at_most(members: str, chosen: str, instead_of: str, why: str) -> None:
-    refused = refuse_promotion(members, chosen, instead_of)
+    refused = promotion_refusal(members, chosen, instead_of)
     assert (why in refused) if why else not refused

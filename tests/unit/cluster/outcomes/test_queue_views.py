@@ -12,7 +12,13 @@ from quorate import Refused, RetryLater, TaskState, WaitTimeout, handler
 from quorate.cluster.engine.load.backlog_counts import BacklogCounter, LaneLoad, NodeLoad
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.engine.outcomes.queue_counts import QueueCounter
-from quorate.cluster.engine.outcomes.queue_messages import MAGIC, OpenPart, Reply, decode_message, encode_message
+from quorate.cluster.engine.outcomes.queue_messages import (
+    MAGIC,
+    PartitionOffsets,
+    Reply,
+    decode_message,
+    encode_message,
+)
 from quorate.cluster.engine.outcomes.unfinished_pages import (
     PAGE_BYTES_MAX,
     FirstTasks,
@@ -54,7 +60,7 @@ def queue(*nodes: NodeNews, paused: Subject | None = None, **limits: int) -> Que
         return {subject: Change(number=1, at_ms=1, who="ann", verb=Verb.SET, subject=subject, value=value)}
 
     numbers = {k: v for kind, value in limits.items() for k, v in change(Subject(Kind(kind), "mail"), value).items()}
-    state = LimitsState(numbers=numbers, paused=change(paused) if paused else {})
+    state = LimitsState(limits=numbers, paused=change(paused) if paused else {})
     [found] = QueueCounter(counted(nodes), nodes, state, lambda *_: LANE, NOW_MS).view().queues
     return found
 
@@ -166,7 +172,7 @@ def test_an_invalid_cursor_is_refused(state: str, cursor: str) -> None:
 
 def test_messages_come_back_as_they_were_and_damaged_ones_are_ignored() -> None:
     query = Query.of("running", "mail", "ann", True, "0:7", 20)
-    reply = Reply([3], [OpenPart("3", [5, 9], True)], [8], [replace(task(1, 3), node="n1")], (0, 2))
+    reply = Reply([3], [PartitionOffsets("3", [5, 9], True)], [8], [replace(task(1, 3), node="n1")], (0, 2))
     for message in (query, reply):
         assert decode_message(encode_message(7, message)) == (7, message)
     for data in (MAGIC, encode_message(7, reply)[:-3], encode_message(7, query._replace(state="other"))):
