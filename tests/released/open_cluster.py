@@ -14,6 +14,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -47,6 +48,8 @@ def states_of(client: Client, keys: list[int]) -> list[str]:
 
 def look_at_0_1(client: Client, made: dict, notes: Path) -> dict:
     states = partial(states_of, client)
+    if datetime.fromisoformat(made["later_at"]).timestamp() < time.time():
+        client.wait(made["later"], WITHIN_S)
     found = {name: states(made[name]) for name in ("done", "dead", "later")}
     found["doubted"] = states([made["doubted"]])
     found["unique value is known"] = client.submit("keep", 8, unique="order:42").key == made["unique"]
@@ -58,7 +61,8 @@ def look_at_0_1(client: Client, made: dict, notes: Path) -> dict:
     client.wait(made["paused"], WITHIN_S)
     found["schedules"] = sorted(schedule.name for schedule in client.schedules.list())
     found["limits"] = [limit.subject for limit in client.limits().numbers]
-    ran = [line.split()[0] for line in notes.read_text().splitlines()]
+    # From 2027 on, the schedule "yearly" makes up for a missed firing by running `later` with the argument "s".
+    ran = [line.split()[0] for line in notes.read_text().splitlines() if not line.endswith(" s")]
     found["runs"] = {name: ran.count(name) for name in ("keep", "paused", "later")}
     return found
 

@@ -7,7 +7,7 @@ import os
 import shutil
 import subprocess
 import sys
-from datetime import date
+from datetime import UTC, date, datetime
 from pathlib import Path
 
 import pytest
@@ -22,6 +22,8 @@ STORED_AT = {
     "0.2": Path("/tmp/quorate-capsule-2"),
 }  # clusters remember their paths
 DELAYED_UNTIL = date(2027, 12, 1)  # the stored delays, retries and results end some days after this
+# Each cluster's longest delay and its idempotency key end one year after it was stored.
+YEAR_ENDS_AT = {"0.1": datetime(2027, 12, 21, 4, 1, tzinfo=UTC), "0.2": datetime(2027, 12, 25, 18, 49, tzinfo=UTC)}
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
 
@@ -44,18 +46,18 @@ def opened(release: str, stored_at: Path) -> dict:
 
 
 def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
-    is_due = date.today() >= DELAYED_UNTIL
+    is_due = datetime.now(UTC) >= YEAR_ENDS_AT["0.1"]
     assert opened("0.1", STORED_AT["0.1"]) == {
         "done": ["done"],
         "dead": ["dead"],
         "later": ["done" if is_due else "delayed"],
         "doubted": ["in doubt"],
-        "unique value is known": True,
+        "unique value is known": not is_due,
         "dead tasks are listed": True,
         "keys given out twice": 0,
         "schedules": ["paused", "yearly"],
         "limits": ["handler:keep"],
-        "runs": {"keep": 100, "paused": 50, "later": 20 if is_due else 0},
+        "runs": {"keep": 101 if is_due else 100, "paused": 50, "later": 20 if is_due else 0},
     }
 
 
@@ -70,7 +72,7 @@ def test_a_cluster_of_0_2_opens_whole(kafka_parts: None) -> None:
         "dead": ["dead"],
         "paused": ["waiting"],
         "queued": ["waiting"],
-        "unique value is known": True,
+        "unique value is known": datetime.now(UTC) < YEAR_ENDS_AT["0.2"],
         "schedules": ["paused", "yearly"],
         "limits missing": [],
         "were waiting": ["done"],

@@ -482,7 +482,7 @@ def test_schedules_can_be_added_listed_paused_run_and_removed(world: World, clie
 
 
 def test_a_schedule_gives_its_handler_the_fire_time(client: Client, tmp_path: Path) -> None:
-    name, at = uuid.uuid4().hex, datetime(2027, 1, 31, 2, tzinfo=UTC)
+    name, at = uuid.uuid4().hex, datetime.now(UTC) + timedelta(days=300)
     arguments = {"folder": str(tmp_path)}
     with pytest.raises(Refused, match=r"contract_fired\(folder, fire_time\) cannot be called with these arguments"):
         client.schedules.add(name, "contract_fired", arguments, at=at)
