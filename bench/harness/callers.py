@@ -98,16 +98,16 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
 
 
 def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) -> CallResults:
-    """Keep `window` calls in flight from one thread for `seconds`."""
+    """Keep `window` calls in flight from one thread for `seconds`. The first window is always sent."""
     latencies: list[float] = []
     response_times: list[float] = []
     failed = 0
     began = time.perf_counter()
     until = began + seconds
     sent_at: dict[Future[Any], float] = {}
-    while sent_at or time.perf_counter() < until:
-        while len(sent_at) < window and time.perf_counter() < until:
-            sent_at[send()] = time.perf_counter()
+    for _ in range(window):
+        sent_at[send()] = time.perf_counter()
+    while sent_at:
         done, _ = wait(sent_at, timeout=END_WITHIN_S, return_when=FIRST_COMPLETED)
         if not done:
             raise RuntimeError(f"no answer of {len(sent_at)} calls for {END_WITHIN_S:g} s")
@@ -119,4 +119,6 @@ def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) ->
             else:
                 failed += 1
             del sent_at[future]
+        while len(sent_at) < window and time.perf_counter() < until:
+            sent_at[send()] = time.perf_counter()
     return CallResults.of(time.perf_counter() - began, response_times, latencies, failed)

@@ -77,10 +77,10 @@ def _measure_progress(client: Client, tasks: int, processes: list[psutil.Process
     executed, progressed_at = 0, time.monotonic()
     before_polling = _Progress(progressed_at, 0, cpu_seconds(processes))
     while executed < tasks:
-        (view,) = client.nodes()
+        views = client.nodes()  # empty if the node responds too late
         now = time.monotonic()
-        if view.executed > executed:
-            executed, progressed_at = view.executed, now
+        if views and views[0].executed > executed:
+            executed, progressed_at = views[0].executed, now
             if first_progress is None and executed < tasks:
                 first_progress = _Progress(now, executed, cpu_seconds(processes))
         elif now - progressed_at > STALL_TIMEOUT_S:
