@@ -95,6 +95,8 @@ def kept_alive(
                     env={**os.environ, **environment, "PYTHONPATH": str(ROOT)},
                 )
                 running.append(process)
+                if ended.is_set():  # the teardown may have missed this process
+                    process.kill()
                 process.wait()
 
     thread = threading.Thread(target=keep, name="keeper")
@@ -103,7 +105,8 @@ def kept_alive(
         yield
     finally:
         ended.set()
-        running[-1].kill()
+        if running:
+            running[-1].kill()
         thread.join()
 
 

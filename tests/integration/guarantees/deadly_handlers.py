@@ -24,5 +24,7 @@ def innocent(folder: str, number: int) -> None:
 def kills_its_node(folder: str) -> None:
     while not (Path(folder) / "submitted").exists():  # the submit must get its answer
         time.sleep(0.01)
+    while not (Path(folder) / "pid").exists():  # missing just after a restart
+        time.sleep(0.01)
     os.kill(int((Path(folder) / "pid").read_text()), signal.SIGKILL)
     time.sleep(60)

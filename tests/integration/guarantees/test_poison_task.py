@@ -42,7 +42,9 @@ def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_fi
             if not is_running(read_state(cluster.directory)["nodes"][0]):
                 deaths += 1
                 assert deaths <= 3, f"{len(list(tmp_path.glob('done-*')))} tasks finished"
-                (tmp_path / "pid").write_text(str(cluster.start_node(node["name"])))
+                (tmp_path / "pid").unlink()  # the handler must not read the old process ID or a partial file
+                (tmp_path / "pid.new").write_text(str(cluster.start_node(node["name"])))
+                (tmp_path / "pid.new").rename(tmp_path / "pid")
             elif (statuses := final_statuses(node["api"], keys)) is not None:
                 break
             time.sleep(0.2)

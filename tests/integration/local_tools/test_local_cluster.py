@@ -98,9 +98,13 @@ def test_a_local_cluster_from_up_to_down(tmp_path: Path, kafka: str, topic_prefi
         again = quorate(tmp_path, *from_file)
         assert (again["submitted"], again["resumed"]) == (0, 600)
 
-        views = quorate(tmp_path, "nodes", "--dir", folder)
+        deadline = time.monotonic() + 60
+        while True:  # an election may be in progress, and a node that responds late is omitted
+            views = quorate(tmp_path, "nodes", "--dir", folder)
+            if len(views) == 3 and len({view["leader"] for view in views}) == 1:
+                break
+            assert time.monotonic() < deadline, views
         assert sorted(view["name"] for view in views) == ["node1", "node2", "node3"]
-        assert len({view["leader"] for view in views}) == 1
     finally:
         ended = quorate(tmp_path, "down", "--dir", folder)
     assert sorted(ended["ended"]) == ["node1", "node2", "node3"]

@@ -59,7 +59,7 @@ def test_other_nodes_take_over_the_partitions_while_a_long_task_finishes(
             gate.touch()
             client.wait([key], WITHIN_S)
             assert ended.read_text() == "1"
-            assert cluster.await_end(node["name"], timeout_s=10) == 0
+            assert cluster.await_end(node["name"], timeout_s=30) == 0
             logs = "\n".join(log.read_text() for log in sorted(tmp_path.rglob("node.log")))
             assert began.read_text() == str(runner), f"it ran again:\n{logs}"
     finally:

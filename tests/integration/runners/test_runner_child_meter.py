@@ -14,7 +14,12 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Sample
-from quorate.executor.worker_process.reporting.meter import FREQUENT_RUN_STRIDE, VERY_SHORT_RUN_STRIDE, WARMUP_RUNS
+from quorate.executor.worker_process.reporting.meter import (
+    FREQUENT_RUN_STRIDE,
+    SHORT_RUN_STRIDE,
+    VERY_SHORT_RUN_STRIDE,
+    WARMUP_RUNS,
+)
 from tests.integration.runners.runner_driver import Runner, await_file
 
 pytestmark = pytest.mark.integration
@@ -139,8 +144,8 @@ def test_a_brief_handler_is_measured_at_first_and_then_sampled(start_runner: Cal
         runner.outcome(number)
     measured = [number for number in numbers if number in runner.samples]
     assert measured[:WARMUP_RUNS] == numbers[:WARMUP_RUNS]
-    assert {later - earlier for earlier, later in pairwise(measured[WARMUP_RUNS - 1 :])} <= {
-        VERY_SHORT_RUN_STRIDE,
-        FREQUENT_RUN_STRIDE,
-    }
+    strides = {later - earlier for earlier, later in pairwise(measured[WARMUP_RUNS - 1 :])}
+    # A run that the machine delays raises the mean run time, so the next few runs are measured more often.
+    assert strides <= {1, SHORT_RUN_STRIDE, VERY_SHORT_RUN_STRIDE, FREQUENT_RUN_STRIDE}
+    assert strides & {VERY_SHORT_RUN_STRIDE, FREQUENT_RUN_STRIDE}
     assert len(measured) > WARMUP_RUNS

@@ -125,10 +125,14 @@ def test_a_new_handler_that_blocks_moves_to_threads_and_ramps_up(feeder: Feeder)
 
 
 def test_a_concurrency_limit_is_reached_and_not_exceeded(feeder: Feeder) -> None:
-    feeder.add("limited", 400)
-    feeder.finish(400)
-    runs = [decode_value(outcome.result or b"") for outcome in feeder.outcomes]
-    assert max(sum(start <= at < end for start, end in runs) for at, _ in runs) == 2
+    peak, deadline_s = 0, time.monotonic() + WAIT_S
+    while peak < 2 and time.monotonic() < deadline_s:  # tasks cannot overlap until a second worker has started
+        finished = len(feeder.outcomes)
+        feeder.add("limited", 400)
+        feeder.finish(finished + 400)
+        runs = [decode_value(outcome.result or b"") for outcome in feeder.outcomes[finished:]]
+        peak = max(sum(start <= at < end for start, end in runs) for at, _ in runs)
+    assert peak == 2
 
 
 @pytest.mark.parametrize(("rate", "count"), [(5.0, 3), (1000.0, 500)])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,10 +18,24 @@ from bench.peers.python_peers import PEERS, ROOT, steady_rate
 pytestmark = pytest.mark.unit
 
 
-def test_an_open_loop_keeps_its_rate_when_an_answer_takes_longer_than_a_period() -> None:
+def test_an_open_loop_keeps_its_rate_when_an_answer_takes_longer_than_a_period(monkeypatch: pytest.MonkeyPatch) -> None:
     # Given calls that take ten periods, and threads enough
     calls: list[tuple[float, float]] = []
     in_flight = threading.Barrier(20, timeout=10)
+    # A busy machine delays the calls, but does not change the times until which the threads ask to sleep.
+    wakeups: list[float] = []
+    last_reading = threading.local()
+
+    def monotonic() -> float:
+        last_reading.at_s = now = time.monotonic()
+        return now
+
+    def sleep(seconds: float) -> None:
+        if seconds:
+            wakeups.append(last_reading.at_s + seconds)
+        time.sleep(seconds)
+
+    monkeypatch.setattr(f"{open_loop.__module__}.time", SimpleNamespace(monotonic=monotonic, sleep=sleep))
 
     def submit(due: float) -> None:
         calls.append((due, time.monotonic()))
@@ -35,6 +50,7 @@ def test_an_open_loop_keeps_its_rate_when_an_answer_takes_longer_than_a_period()
     dues = sorted(due for due, _ in calls)
     assert [due - dues[0] for due in dues] == pytest.approx([number / 200 for number in range(40)], abs=1e-6)
     assert all(called > due - 0.001 for due, called in calls)
+    assert all(min(abs(wakeup - due) for due in dues) < 1e-6 for wakeup in wakeups), "a thread slept past its due time"
     assert sent.took_p50_ms >= 50
 
 

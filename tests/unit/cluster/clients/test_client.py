@@ -198,6 +198,7 @@ def test_a_dead_node_is_left_for_a_living_one(client: Client, nodes: Nodes) -> N
 
 
 def test_without_a_majority_a_submit_ends_by_its_deadline_and_says_why(client: Client, nodes: Nodes) -> None:
+    client.nodes()  # connect before the short timeout starts
     for _, node, _ in nodes:
         node.has_majority = False
 
@@ -313,9 +314,13 @@ def test_the_asyncio_client_does_the_same(nodes: Nodes) -> None:
 def test_whoever_got_no_answer_is_told_the_keys_that_may_be_stored(
     client: Client, nodes: Nodes, log: SharedLog
 ) -> None:
+    client.submit("add", 1)  # connect and reserve keys before the short timeout starts
+    log.stored.clear()
     for _, node, _ in nodes:
         node.swallows_answers = 1_000
     [answer] = client.submit_tasks([new_task("add", [1])], timeout_s=0.5)
+    with log.changed:  # a slow node stores the task after the client has given up
+        log.changed.wait_for(lambda: log.stored, 10)
     assert (answer.code, {task.key for task in log.stored}) == ("unavailable", {answer.key})
 
 

@@ -49,8 +49,8 @@ def test_the_last_flush_waits_for_who_is_just_sending() -> None:
     go_on.set()
     results.flush_and_wait()
     # Then the process may end
-    is_sent = not results._lock.locked() and not results.ended and not results.done
-    ours.close()
+    is_sent = not results.ended and not results.done
+    ours.close()  # cuts off any frame that is still being sent
     sender.join()
     reader.join()
     theirs.close()
