@@ -19,7 +19,7 @@ from bench.harness.backlog import bench_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.outcomes.history import TaskHistory
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.history_block import EndedRun, RunState, encode_block
@@ -67,10 +67,10 @@ def recording_us_per_run() -> float:
     """Return the CPU time to record one run and encode it in its block."""
     # The record of a task. The arguments are msgpack for `[[], {}]`.
     value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=START_MS))
-    run_buffer, keys = RunNotes(), range(1, 1 + BLOCK_RUNS)
+    run_buffer, keys = HistoryBuffer(), range(1, 1 + BLOCK_RUNS)
     before = time.process_time()
     for _ in range(RECORDED_RUNS // BLOCK_RUNS):
-        run_buffer.ended(keys, [value] * BLOCK_RUNS, RunState.DONE)
+        run_buffer.record_batch(keys, [value] * BLOCK_RUNS, RunState.DONE)
         recorded, _skipped = run_buffer.take()
         encode_block("node1", recorded)
     return (time.process_time() - before) * 1e6 / RECORDED_RUNS
@@ -83,7 +83,7 @@ def searched_runs_per_s(kafka: str, blocks: int) -> tuple[float, float]:
     producer = TaskProducer(kafka, acks="1", name="bench")
     block = encode_block("node1", runs(BLOCK_RUNS, are_failing=False))
     producer.produce_many([(history_topic(prefix), b"", block)] * blocks, timeout_s=60)
-    history = TaskHistory(kafka, prefix, producer, RunNotes(), node="node1", is_kept=True)
+    history = TaskHistory(kafka, prefix, producer, HistoryBuffer(), node="node1", is_kept=True)
     rates = []
     for task_filter in (TaskFilter(keys=(1,)), TaskFilter(error="no such text")):
         started = time.perf_counter()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cluster.client.transport import transports
 from quorate.cluster.values.configuration.addresses import parse_addresses
-from quorate.cluster.values.configuration.own_node import OwnNode
+from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 from quorate.cluster.values.errors import SettingsError
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ def api_access(
     credentials that the node has put into the environment.
     """
     addresses = addresses or os.environ.get("QUORATE_API", "")
-    if not addresses and (own := OwnNode.read(os.environ)):
+    if not addresses and (own := LocalNodeAccess.read(os.environ)):
         return parse_addresses(own.api), _access(token or own.token, ca or own.ca, certificate or own.certificate)
     parsed = parse_addresses(addresses or transports().address)  # only a test's transport has a default address
     return parsed, _access(

@@ -31,7 +31,7 @@ class Housekeeping:
     """The `housekeeping` thread, which does its work about once a second and after each change of limits.
 
     Args:
-        keys: This node's connection to the Raft group, over which the status is broadcast.
+        ledger: This node's connection to the Raft group, over which the status is broadcast.
         others: The statuses received from the other nodes.
         absent: Remembers the handlers that remote workers had before this node restarted, until they are loaded again.
         flow: The thread that dispatches tasks to the executor.
@@ -44,7 +44,7 @@ class Housekeeping:
         self,
         settings: NodeSettings,
         limits: LimitsInForce,
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         others: OtherNodes,
         absent: AbsentHandlers,
@@ -56,7 +56,7 @@ class Housekeeping:
         chores: Sequence[Callable[[], None]],
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._settings, self._limits, self._keys, self._executor = settings, limits, keys, executor
+        self._settings, self._limits, self._ledger, self._executor = settings, limits, ledger, executor
         self._others, self._absent, self._flow, self._topics = others, absent, flow, topics
         self._reports, self._backlog, self._chores = reports, backlog, chores
         self._thread = WatchedThread("housekeeping", self._run, failed)
@@ -74,7 +74,7 @@ class Housekeeping:
             self._limits.apply(self._executor)
             self._absent.update()
             status = self._status()
-            self._keys.broadcast_status(encode_news(status))
+            self._ledger.broadcast_status(encode_news(status))
             self._backlog.count([status, *self._others.refresh()])
             for chore in self._chores:
                 chore()
@@ -93,7 +93,7 @@ class Housekeeping:
             lanes={} if is_drained else lanes,
             in_flight=self._flow.keys_in_flight(KEYS_MAX),
             handlers=tuple(sorted(self._executor.handlers)),
-            absent=tuple(self._absent.days),  # the keys of `days` are handler names
+            absent=tuple(self._absent.day_by_handler),
             parameters={
                 name: one.parameters for name, one in self._executor.handlers.items() if one.parameters is not None
             },

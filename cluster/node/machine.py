@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 
 from quorate.cluster.kafka.topics.topic_survey import survey
-from quorate.cluster.node.topics.ownership_check import why_refused
+from quorate.cluster.node.topics.ownership_check import ownership_error
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
@@ -80,7 +80,7 @@ def _check_kafka(
     """Return why Kafka cannot be used, or "", and the misconfigured topics. A node creates missing ones itself."""
     try:
         found = survey(settings.kafka_access, settings.prefix, nodes=nodes, timeout_s=timeout_s)
-        refusal = "" if is_running else why_refused(settings)
+        refusal = "" if is_running else ownership_error(settings)
     except (SettingsError, Unavailable) as error:
         return str(error), ()
     return refusal, tuple(one.topic for one in found if not one.is_good and not one.is_missing)

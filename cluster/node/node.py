@@ -3,7 +3,7 @@
 It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
 
-The *ledger* is the state that Raft replicates, and the node accesses it through a `KeyService`, named `keys`. The
+The *ledger* is the state that Raft replicates, and the node accesses it through a `KeyService`. The
 ledger's *tables* hold the limits, schedules, partition owners and so on. A *claim* in the ledger is the right to run a
 task, and a *mark* records the task as executed. The executor manages the worker processes.
 """
@@ -100,7 +100,7 @@ class Node(NodeApi):
             reports.done(keys)
             inbox.done(keys)
 
-        keys = KeyService(
+        ledger = KeyService(
             settings.listen,
             settings.peers,
             settings.data_dir / "ledger",
@@ -128,7 +128,7 @@ class Node(NodeApi):
         )
         self._core = LocalParts(
             settings=settings,
-            keys=keys,
+            ledger=ledger,
             executor=executor,
             handlers=NodeHandlers(settings, executor, failed=self.fail),
             limits=limits,
@@ -158,8 +158,8 @@ class Node(NodeApi):
         """
         core, settings = self._core, self._settings
         try:
-            core.keys.start()
-            core.keys.broadcast_status(encode_news(NodeNews(name=settings.name, api=settings.api)))
+            core.ledger.start()
+            core.ledger.broadcast_status(encode_news(NodeNews(name=settings.name, api=settings.api)))
             self._prepare_kafka()
             require_safe_topics(settings)
             self._ensure_history()
@@ -172,13 +172,13 @@ class Node(NodeApi):
             core.limits.apply(core.executor)
             core.handlers.set_disabled(core.limits.state().paused_sources())
             core.handlers.start()
-            core.labels.start(core.keys, core.executor)
+            core.labels.start(core.ledger, core.executor)
             parts.start()
             self._is_started.set()
         except BaseException:
             core.handlers.stop()
             core.labels.stop()
-            core.keys.stop()
+            core.ledger.stop()
             core.executor.stop(0.0)
             if self._parts is not None:
                 self._parts.stop_producers()
@@ -221,7 +221,7 @@ class Node(NodeApi):
             self._is_stopping.set()
         core, parts = self._core, self._parts
         if parts is not None and parts.is_started:
-            parts.stop_deciding()
+            parts.stop_dispatching()
         core.handlers.stop()
         if parts is not None and parts.is_started:
             core.labels.stop()
@@ -231,7 +231,7 @@ class Node(NodeApi):
             core.executor.stop(grace_s)
             handover_timer.cancel()
             parts.stop(MARKS_WITHIN_S)
-        core.keys.stop()
+        core.ledger.stop()
 
     @property
     def has_started(self) -> bool:
@@ -250,7 +250,7 @@ class Node(NodeApi):
             return "it is stopping"
         if self._parts is None or not self._is_started.is_set():
             return "it is starting"
-        return self._parts.trouble()
+        return self._parts.why_not_ready()
 
     def fail(self, error: BaseException) -> None:
         """Record a fatal error and set `failed`. This can be called from any thread, and does not stop the node.

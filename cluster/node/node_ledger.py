@@ -12,21 +12,21 @@ from quorate.consensus import ConsensusError, KeyService
 class NodeLedger:
     """Wraps `KeyService`, this node's access to the ledger."""
 
-    def __init__(self, keys: KeyService) -> None:
-        self._keys = keys
+    def __init__(self, ledger: KeyService) -> None:
+        self._ledger = ledger
 
     def barrier(self, timeout_s: float) -> bool:
         """Return whether the local replica now contains everything that was committed before this call."""
         try:
-            self._keys.barrier(timeout_s=timeout_s)
+            self._ledger.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError):
             return False
         return True
 
     def high_water(self, timeout_s: float) -> int | None:
         """Return the lowest key that was never reserved, or None without a quorum."""
-        return self._keys.high_water() if self.barrier(timeout_s) else None
+        return self._ledger.high_water() if self.barrier(timeout_s) else None
 
     def outcome_of(self, key: int) -> str:
         """Return the key's outcome, or "" if it has not been executed."""
-        return self._keys.outcome(key) or ""
+        return self._ledger.outcome(key) or ""

@@ -4,9 +4,9 @@ Read `Parts.__init__` from top to bottom to see which part depends on which.
 
 The main parts are:
 
-- `keys`, the `KeyService`: this node's access to the *ledger*, the state that Raft replicates. In the ledger, a *claim*
+- `KeyService` is this node's access to the *ledger*, the state that Raft replicates. In the ledger, a *claim*
   is the right to run a task, and a *mark* records the task as executed.
-- `TopicsOwner` confirms that the Kafka topics belong to this cluster, and then starts the parts that use them.
+- `TopicOwnership` confirms that the Kafka topics belong to this cluster, and then starts the parts that use them.
 - `LogScanner` reads the task topic, and `Delayer` reads the topics of delayed tasks.
 - `PartitionKeeper` tells those two which partitions this node owns.
 - `FlowThread` decides which tasks start, and the executor runs them in worker processes.
@@ -39,9 +39,9 @@ from quorate.cluster.node.delays.early_runs import EarlyRuns
 from quorate.cluster.node.delays.scheduler import Scheduler
 from quorate.cluster.node.delays.schedules import Schedules
 from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext
-from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.housekeeping import Housekeeping
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
@@ -72,7 +72,7 @@ from quorate.cluster.node.submitting.backlog import Backlog
 from quorate.cluster.node.submitting.order_keeper import OrderKeeper
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.topics.topic_chores import TopicChores
-from quorate.cluster.node.topics.topics_owner import TopicsOwner
+from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.views import NodeViews
 from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.cluster.values.settings import NodeSettings
@@ -88,7 +88,7 @@ class LocalParts:
     """The parts that a node has before it reaches Kafka. `failed(error)` is called when a part's thread dies."""
 
     settings: NodeSettings
-    keys: KeyService
+    ledger: KeyService
     executor: Executor
     handlers: NodeHandlers
     limits: LimitsInForce
@@ -111,22 +111,22 @@ class Parts:
 
     Shutdown has three steps:
 
-    1. Call `stop_deciding`.
+    1. Call `stop_dispatching`.
     2. Stop the executor. That blocks while tasks finish, so another thread may call `hand_over` in the meantime.
     3. Call `stop`, which also hands over the partitions if that has not happened yet.
     """
 
     def __init__(self, core: LocalParts) -> None:
         self.is_started = False
-        settings, keys, executor, limits = core.settings, core.keys, core.executor, core.limits
+        settings, ledger, executor, limits = core.settings, core.ledger, core.executor, core.limits
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
         guarantee, lane_for = Guarantee(settings.guarantee), core.labels.lane_for
-        ledger_calls, others = NodeLedger(keys), OtherNodes(keys)
+        ledger_calls, others = NodeLedger(ledger), OtherNodes(ledger)
         flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
-        flushes = FlushBarrier(partial(keys.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
+        flushes = FlushBarrier(partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
 
         has_legacy = has_legacy_topics(settings)
-        self._upgrade = upgrade = Upgrade(keys, core.version, has_legacy and may_have_old_nodes(settings), failed)
+        self._upgrade = upgrade = Upgrade(ledger, core.version, has_legacy and may_have_old_nodes(settings), failed)
 
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
         # all replicas must acknowledge.
@@ -136,21 +136,21 @@ class Parts:
         self._producers = (bulk, prompt, durable)
 
         # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
-        self._owner = TopicsOwner(
+        self._ownership = TopicOwnership(
             settings,
-            keys,
+            ledger,
             core.orders,
             durable,
-            on_confirmed=self._start_upkeep,
-            on_readable=self._start_reading,
+            on_owned=self._start_upkeep,
+            on_caught_up=self._start_reading,
             failed=failed,
         )
 
         # The path of a task: scanner -> flow -> executor -> flow -> results, marks, offsets.
-        run_notes = RunNotes(is_kept=settings.history_mb > 0)  # finished runs, buffered for the task history
+        history_buffer = HistoryBuffer(is_enabled=settings.history_mb > 0)
         context = FlowContext(
             settings=settings,
-            keys=keys,
+            ledger=ledger,
             executor=executor,
             limits=limits,
             labels=core.labels,
@@ -159,15 +159,15 @@ class Parts:
             orders=core.orders,
         )
         self._scanner = scanner = LogScanner(
-            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=self._owner.monitor
+            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=self._ownership.kafka_client
         )
-        self._flow = flow = FlowThread(context, scanner, durable, core.inbox, run_notes, failed=failed)
+        self._flow = flow = FlowThread(context, scanner, durable, core.inbox, history_buffer, failed=failed)
         self._delayer = Delayer(
-            kafka, prefix, durable, keys, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
+            kafka, prefix, durable, ledger, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
         )
         self._keeper = PartitionKeeper(
             settings.listen,
-            keys,
+            ledger,
             core.partitions,
             core.version,
             scanner,
@@ -175,7 +175,7 @@ class Parts:
             is_new_cluster=not has_legacy,
             failed=failed,
         )
-        self._drain = Drain(settings.listen, limits.state, keys, executor, flow, self._keeper)
+        self._drain = Drain(settings.listen, limits.state, ledger, executor, flow, self._keeper)
         self._results = ResultReader(
             kafka,
             results_topic(prefix),
@@ -190,7 +190,7 @@ class Parts:
         absent = AbsentHandlers(settings.data_dir, executor.handlers)  # remembers the handlers of remote workers
         submits = Submits(
             prefix,
-            keys,
+            ledger,
             bulk,
             prompt,
             durable,
@@ -201,18 +201,18 @@ class Parts:
             directory=others.directory,
             rules=limits.rules,
             writes_task_log=upgrade.writes_task_log,
-            may_issue_keys=self._owner.is_confirmed.wait,
-            absent=lambda: absent.days,
+            may_issue_keys=self._ownership.is_confirmed.wait,
+            absent=lambda: absent.day_by_handler,
         )
         self._history = TaskHistory(
-            kafka, prefix, prompt, run_notes, node=settings.name, is_kept=settings.history_mb > 0
+            kafka, prefix, prompt, history_buffer, node=settings.name, is_kept=settings.history_mb > 0
         )
-        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, keys))  # finds delayed tasks by key
-        delayed = DelayedTasks(kafka, prefix, keys)  # lists them by due time
-        dead = DeadTasks(kafka, prefix, keys, self._results, submits, durable)
+        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger))  # finds delayed tasks by key
+        delayed = DelayedTasks(kafka, prefix, ledger)  # lists them by due time
+        dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable)
         stored = StoredTasks(kafka, prefix)
-        doubts = Doubts(keys, stored, flow.envelope)
-        changes = OperatorChanges(keys, limits, core.version)
+        doubts = Doubts(ledger, stored, flow.envelope)
+        changes = OperatorChanges(ledger, limits, core.version)
         missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
             others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
@@ -220,17 +220,17 @@ class Parts:
             settings.name, executor, submitted=submits.stored_counts, retried=self._flow.retried, dead=self._flow.died
         )
         self._scheduler = Scheduler(
-            settings.listen, core.schedules, core.schedules_changed, keys, submits, durable, failed=failed
+            settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
         tasks = NodeTasks(
             settings.name,
-            keys,
+            ledger,
             self._flow,
             self._results,
             core.reports,
             delay_lookup,
             is_stopping=core.is_stopping,
-            loss=lambda: self._owner.loss,
+            loss=lambda: self._ownership.loss,
         )
         backlog = Backlog(
             submits,
@@ -241,15 +241,15 @@ class Parts:
             partition_count=lambda: scanner.task_partitions,
         )
         local = LocalTasks(settings.name, prefix, flow, executor)
-        self._peer_queries = PeerQueries(settings.listen, keys, local.reply, failed)
+        self._peer_queries = PeerQueries(settings.listen, ledger, local.reply, failed)
         self.api = ApiComponents(
-            keys=keys,
-            topics_owner=self._owner,
+            ledger=ledger,
+            topic_ownership=self._ownership,
             submits=submits,
             tasks=tasks,
             explanations=Explanations(
                 settings.name,
-                keys,
+                ledger,
                 executor,
                 self._flow,
                 tasks,
@@ -262,14 +262,14 @@ class Parts:
                 limits=limits.state,
                 lane_for=lane_for,
             ),
-            cancels=Cancels(settings.name, keys, core.cancels, self._history),
+            cancels=Cancels(settings.name, ledger, core.cancels, self._history),
             dead=dead,
             delayed=delayed,
             doubts=doubts,
             history=self._history,
             views=NodeViews(
                 settings,
-                keys,
+                ledger,
                 executor,
                 submits,
                 limits.state,
@@ -279,21 +279,21 @@ class Parts:
                 summary=lambda: flow.summary,
                 lane_for=lane_for,
                 drain=self._drain,
-                loss=lambda: self._owner.loss,
+                loss=lambda: self._ownership.loss,
             ),
             runs=runs,
             changes=changes,
             handlers=core.handlers,
             missing=missing,
             upgrade=upgrade,
-            schedules=Schedules(keys, core.schedules, submits),
+            schedules=Schedules(ledger, core.schedules, submits),
             queues=QueueComponents(
-                keys=keys,
+                ledger=ledger,
                 backlog=backlog,
                 peers=self._peer_queries,
-                waiting=WaitingTasks(kafka, prefix, keys),
+                waiting=WaitingTasks(kafka, prefix, ledger),
                 delayed=delayed,
-                early=EarlyRuns(prefix, keys, delay_lookup, durable),
+                early=EarlyRuns(prefix, ledger, delay_lookup, durable),
                 partition_count=lambda: scanner.task_partitions,
             ),
         )
@@ -303,12 +303,12 @@ class Parts:
         settled = SettledRecords(
             kafka, dead_topic(prefix), outcome_of=ledger_calls.outcome_of, is_settled=self._results.is_settled
         )
-        self._topics = TopicChores(settings, keys, settled, self._owner, failed=failed)
-        self._totals = SharedTotals(limits, keys, executor, flow, failed=failed)  # shares of cluster-wide limits
+        self._topics = TopicChores(settings, ledger, settled, self._ownership, failed=failed)
+        self._totals = SharedTotals(limits, ledger, executor, flow, failed=failed)  # shares of cluster-wide limits
         self._housekeeping = Housekeeping(
             settings,
             limits,
-            keys,
+            ledger,
             executor,
             others,
             absent,
@@ -318,29 +318,29 @@ class Parts:
             self._topics,
             chores=(
                 self._totals.start_if_needed,
-                lambda: self._scheduler.start_if_needed() if self._owner.is_confirmed.is_set() else None,
+                lambda: self._scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
                 self._drain.apply,
                 doubts.watch,
                 delay_lookup.close_if_idle,
                 runs.sample,
                 self._history.store,
                 lambda: core.handlers.set_disabled(limits.state().paused_sources()),
-                LastWill(settings.listen, keys, executor, tls).renew,
-                VoteKeeper(keys, settings.replace_after_s).update,
-                OrderKeeper(keys, core.orders).propose,
+                LastWill(settings.listen, ledger, executor, tls).renew,
+                VoteKeeper(ledger, settings.replace_after_s).update,
+                OrderKeeper(ledger, core.orders).propose,
             ),
             failed=failed,
         )
 
-        self._tenants = TenantLeases(flow, keys, failed=failed)  # shares of per-tenant limits
+        self._tenants = TenantLeases(flow, ledger, failed=failed)  # shares of per-tenant limits
 
     def start(self) -> None:
-        """Start the parts that do not touch the topics. `TopicsOwner` starts the others later."""
+        """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""
         self.is_started = True
         self._drain.apply()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._keeper)
         self._peer_queries.start()
-        for part in (self._upgrade, self._housekeeping, self._tenants, self._owner):
+        for part in (self._upgrade, self._housekeeping, self._tenants, self._ownership):
             part.start()
 
     def _start_upkeep(self) -> None:
@@ -354,22 +354,22 @@ class Parts:
         for part in (self._scanner, self._delayer, self._keeper):
             part.start()
 
-    def trouble(self) -> str:
+    def why_not_ready(self) -> str:
         """Return why this node is not ready, or "" if it is.
 
         A Kafka outage does not count, because it would make all nodes unready together.
         """
-        if self._owner.is_rebuilding:
+        if self._ownership.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
-        if not self._owner.is_confirmed.is_set():
+        if not self._ownership.is_confirmed.is_set():
             return "it is waiting for a quorum to confirm that this cluster owns the Kafka topics"
         return self._scanner.refusal or self._delayer.trouble or self._keeper.trouble
 
-    def stop_deciding(self) -> None:
+    def stop_dispatching(self) -> None:
         """Stop the parts that use the executor, and offer it no more tasks."""
         self._flow.stop_running()
         self._peer_queries.stop()
-        for part in (self._owner, self._upgrade, self._scheduler, self._totals, self._tenants, self._housekeeping):
+        for part in (self._ownership, self._upgrade, self._scheduler, self._totals, self._tenants, self._housekeeping):
             part.stop()
 
     def hand_over(self) -> None:
@@ -384,7 +384,7 @@ class Parts:
             part.stop()
         self._history.store()
         self.stop_producers()
-        self._owner.leave()
+        self._ownership.leave()
         self._keeper.stop()
 
     def stop_producers(self) -> None:

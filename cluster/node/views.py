@@ -66,7 +66,7 @@ class NodeViews:
 
     Args:
         settings: The node's settings.
-        keys: The ledger.
+        ledger: The ledger.
         executor: The node's executor.
         submits: Accepts submits, and knows the cluster's backlog.
         limits: Returns the limits, pauses and drains that operators have set.
@@ -82,7 +82,7 @@ class NodeViews:
     def __init__(
         self,
         settings: NodeSettings,
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         submits: Submits,
         limits: Callable[[], LimitsState],
@@ -95,7 +95,7 @@ class NodeViews:
         drain: Drain,
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
-        self._settings, self._ledger, self._executor = settings, keys, executor
+        self._settings, self._ledger, self._executor = settings, ledger, executor
         self._submits, self._why_not_ready = submits, why_not_ready
         self._limits, self._labels, self._counted = limits, labels, counted
         self._summary, self._lane_for, self._drain = summary, lane_for, drain

@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-from quorate.cluster.server.renewed_context import RenewedContext
+from quorate.cluster.server.renewed_context import ReloadingTlsContext
 from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_of, needed_role, read_callers
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
@@ -36,7 +36,7 @@ class Guard:
     """
 
     credentials: grpc.ServerCredentials | None = None
-    context: RenewedContext | None = None
+    context: ReloadingTlsContext | None = None
     callers: Sequence[Caller] = ()
 
     @classmethod
@@ -107,7 +107,7 @@ def _refusing_handler(code: grpc.StatusCode, message: str) -> Any:
 
 def _credentials(
     settings: NodeSettings, *, with_tokens: bool
-) -> tuple[grpc.ServerCredentials, RenewedContext] | tuple[None, None]:
+) -> tuple[grpc.ServerCredentials, ReloadingTlsContext] | tuple[None, None]:
     """Load the TLS files, and return the credentials for gRPC and the TLS context for the submit port.
 
     Without tokens, clients must present a certificate from the cluster's authority.
@@ -120,7 +120,7 @@ def _credentials(
         credentials = RenewedCredentials(
             files.ca, files.certificate, files.key, requires_certificate=needs_client_certificate
         ).credentials()
-        return credentials, RenewedContext(files, asks=needs_client_certificate)
+        return credentials, ReloadingTlsContext(files, needs_client_certificate=needs_client_certificate)
     except ExecutorError as error:
         raise SettingsError(f"--api-tls: {error}") from None
 

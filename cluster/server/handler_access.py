@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.configuration.api_roles import Caller, Role
-from quorate.cluster.values.configuration.own_node import OwnNode
+from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 
@@ -23,9 +23,9 @@ CALLER = "handlers"
 LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}
 
 
-def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, OwnNode]:
+def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, LocalNodeAccess]:
     """Return a guard that also admits this node's handlers, and the address and credentials that they need."""
-    access = OwnNode(api=_address(settings))
+    access = LocalNodeAccess(api=_address(settings))
     if guard.callers:
         access = replace(access, token=secrets.token_hex(32))
         guard = replace(guard, callers=(*guard.callers, Caller(CALLER, Role.SUBMIT, access.token)))

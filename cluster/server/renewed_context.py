@@ -10,14 +10,11 @@ from quorate.consensus import TlsFiles
 _log = logging.getLogger(__name__)
 
 
-class RenewedContext:
-    """Provides the TLS context, and keeps the old certificate if the new files cannot be used.
+class ReloadingTlsContext:
+    """Provides the TLS context, and keeps the old certificate if the new files cannot be used."""
 
-    With `asks`, clients must present a certificate.
-    """
-
-    def __init__(self, files: TlsFiles, *, asks: bool = False) -> None:
-        self._files, self._needs_client_certificate, self._contents = files, asks, files.contents()
+    def __init__(self, files: TlsFiles, *, needs_client_certificate: bool = False) -> None:
+        self._files, self._needs_client_certificate, self._contents = files, needs_client_certificate, files.contents()
         self._context = self._load()
 
     def context(self) -> ssl.SSLContext:

@@ -29,7 +29,7 @@ from quorate.cluster.engine.life.events import CancelsChanged, CheckAnswered, Re
 from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, describe_end, retry_record
 from quorate.cluster.engine.life.fast_path_events import Ending
 from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResults, StoreRetry
-from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.record_classifier import RecordClassifier
 from quorate.cluster.engine.life.retry_record import RetryPlanner, last_error, last_traceback, ordinary_failures_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.members.call_check import call_refusal
@@ -103,7 +103,7 @@ class MemoryTasks:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         # `cancelling` and `rules` are callables. Here they return no cancelled keys and no operator rules.
-        self._sorter = RecordSorter(
+        self._classifier = RecordClassifier(
             HandlerTerms(handlers), claimed=frozenset(), cancelling=frozenset, rules=OperatorRules
         )
         self.unfinished: dict[int, StoredTask] = {}
@@ -297,7 +297,7 @@ class MemoryTasks:
             QueueId(self.handler_of(task.key), priority=task.priority), topic=NODE, partition=0, assignment=0
         )
         records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0], must_claim=True)
-        [event] = self._sorter.events(records, claims={})
+        [event] = self._classifier.events(records, claims={})
         if not isinstance(event, RecordsArrived):
             name = self.handler_of(task.key)
             raise HandlerError(

@@ -17,7 +17,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-from quorate.cluster.server.renewed_context import RenewedContext
+from quorate.cluster.server.renewed_context import ReloadingTlsContext
 from quorate.cluster.values.errors import SettingsError
 from quorate.consensus import TlsFiles
 
@@ -39,7 +39,7 @@ class WebServer:
 
     def __init__(self, address: str, app: ASGIApp, files: TlsFiles | None, on_shutdown: Callable[[], None]) -> None:
         self._address, self._on_shutdown = address, on_shutdown
-        self._certificate = None if files is None else RenewedContext(files)
+        self._certificate = None if files is None else ReloadingTlsContext(files)
         config = uvicorn.Config(
             app if files is None else _PlainProbes(app),
             loop="asyncio",
@@ -95,7 +95,7 @@ class WebServer:
             accepting.cancel()
             self._listener.close()
 
-    async def _accept(self, certificate: RenewedContext) -> None:
+    async def _accept(self, certificate: ReloadingTlsContext) -> None:
         loop, handshakes = asyncio.get_running_loop(), set[asyncio.Task[None]]()
         self._listener.setblocking(False)
         while True:
@@ -109,7 +109,7 @@ class WebServer:
             handshakes.add(handshake)
             handshake.add_done_callback(handshakes.discard)
 
-    async def _serve_connection(self, connection: socket.socket, certificate: RenewedContext) -> None:
+    async def _serve_connection(self, connection: socket.socket, certificate: ReloadingTlsContext) -> None:
         loop = asyncio.get_running_loop()
 
         def protocol() -> asyncio.Protocol:

@@ -55,10 +55,10 @@ def copy_source(target: Path, edits: tuple[Edit, ...]) -> None:
         edit.apply(target)
 
 
-_SORTER = "cluster/engine/life/record_sorter.py"
+_CLASSIFIER = "cluster/engine/life/record_classifier.py"
 _NO_CLAIMS = (
-    Edit(_SORTER, "{each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}", "{True}"),
-    Edit(_SORTER, "is_first_run and not (records.must_claim or is_suspect or key in claims)", "not envelope.after"),
+    Edit(_CLASSIFIER, "{each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}", "{True}"),
+    Edit(_CLASSIFIER, "is_first_run and not (records.must_claim or is_suspect or key in claims)", "not envelope.after"),
 )
 _SYNC = """        if not self.unsynced and self._broken is None:
             return

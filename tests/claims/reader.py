@@ -1,7 +1,7 @@
 """The partitions of one simulated node: it dispatches their records in order, holds those of busy keys, and commits.
 
 This is a small model of `cluster/engine/dispatch`, which has its own simulation in `tests/dispatch`. The real
-`RecordSorter` decides which records are claimed.
+`RecordClassifier` decides which records are claimed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from quorate.cluster.engine.life.claimed_task import Record, RunEnd
 from quorate.cluster.engine.life.events import RecordsArrived, Revoked, RunsAdopted, RunsEnded
 from quorate.cluster.engine.life.fast_path_events import Ending
-from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.record_classifier import RecordClassifier
 from quorate.cluster.engine.life.retry_record import NODE_DEATHS
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES
@@ -43,7 +43,7 @@ class Assignment:
 class Reader:
     def __init__(self, node: SimNode) -> None:
         self.node, self.world = node, node.world
-        self.sorter = RecordSorter(TERMS, node.core.keys(), frozenset, lambda: NO_RULES)
+        self.classifier = RecordClassifier(TERMS, node.core.keys(), frozenset, lambda: NO_RULES)
         self.assignments: dict[int, Assignment] = {}
         self.former: list[Assignment] = []  # used only by a mutant
 
@@ -106,7 +106,7 @@ class Reader:
             origin, [encode_key(key)], [value], [offset], key in machine.executed, assignment.suspect_below
         )
         claim = None if is_lagging else machine.claims.get(key)
-        [event] = self.sorter.events(records, {} if claim is None else {key: claim})
+        [event] = self.classifier.events(records, {} if claim is None else {key: claim})
         if isinstance(event, RecordsArrived):
             self.node.handle(RecordsArrived(records=[event.records[0]._replace(terms=terms, value=uncounted)]))
             return

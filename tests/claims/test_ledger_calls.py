@@ -146,14 +146,14 @@ def test_marks_are_batched_briefly_after_each_call() -> None:
 @pytest.mark.parametrize("is_awaited_later", [False, True])
 def test_marks_that_nothing_waits_for_are_sent_less_often(is_awaited_later: bool) -> None:
     harness = Harness()
-    harness.calls.is_awaited = False
+    harness.calls.has_mark_waiters = False
     assert harness.send(MarkUnclaimed(keys=[1], outcome="done")) == ["execute"]
     harness.answer()
     harness.now += GATHER_S
     assert harness.send(MarkUnclaimed(keys=[2], outcome="done")) == []
     assert harness.calls.wait_s(harness.now, 1.0) == pytest.approx(UNAWAITED_GATHER_S - GATHER_S)
     if is_awaited_later:
-        harness.calls.is_awaited = True
+        harness.calls.has_mark_waiters = True
     else:
         harness.now += UNAWAITED_GATHER_S
     assert harness.send() == ["execute"]

@@ -13,7 +13,7 @@ from quorate.cluster.engine.dispatch.ordering import Ordering
 from quorate.cluster.engine.dispatch.partition import Partition
 from quorate.cluster.engine.dispatch.sweep import Sweep
 from quorate.cluster.engine.dispatch.task_queues import TaskQueues
-from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.record_classifier import RecordClassifier
 from quorate.cluster.engine.tables.key_list import KeyList
 from quorate.cluster.engine.tables.task_order import confirm
 from quorate.cluster.values.formats.checkpoint import Checkpoint
@@ -30,7 +30,7 @@ class Mutant(NamedTuple):
     scenario: Callable[[int], Scenario] = scenario.draw
 
 
-_visit, _events, _take, _checkpoint = Sweep.visit, RecordSorter.events, Index.take, Partition._checkpoint
+_visit, _events, _take, _checkpoint = Sweep.visit, RecordClassifier.events, Index.take, Partition._checkpoint
 _admit, _head = TaskQueues._admit, Ordering._head
 
 
@@ -50,7 +50,7 @@ def _complete_before_copy(self: Sweep, *arguments: Any) -> list[Instruction]:
     return instructions
 
 
-def _ignore_claims(self: RecordSorter, records: RawRecords, claims: Any) -> Any:
+def _ignore_claims(self: RecordClassifier, records: RawRecords, claims: Any) -> Any:
     return _events(self, records, {})
 
 
@@ -108,7 +108,7 @@ MUTANTS = {
     "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY, _copying),
     "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY, _borrowing),
     "rescan-reruns-failed-attempts": Mutant(
-        (RecordSorter, "events", _ignore_claims), "failed attempt ran again", scenario.rescanned
+        (RecordClassifier, "events", _ignore_claims), "failed attempt ran again", scenario.rescanned
     ),
     "handover-does-not-wait-for-claims": Mutant(
         (upkeep.Upkeep, "_may_hand_over", lambda *_: True), TWICE, scenario.contended

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 from quorate.cluster.engine.members.node_grants import NodeCondition, NodeGrants
 from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.cluster.node.flow.flow_thread import IDLE_TICK_S, TICK_S, FlowThread
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage, Signal
 from quorate.cluster.node.flow.node_state import FlowContext
-from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.consensus import Share, operations
 from quorate.executor import Guarantee, Lane
 from tests.dispatch.invariants import Violation
@@ -65,13 +65,13 @@ class Node:
         settings = SimpleNamespace(prefix=PREFIX, name=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
         parts: dict[str, Any] = {
             "settings": settings,
-            "keys": self.keys,
+            "ledger": self.keys,
             "executor": self.workers,
             "limits": SimpleNamespace(rules=lambda: world.rules),
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT),
             "others": SimpleNamespace(directory=lambda: directory),
         }
-        clients: Any = self.scanner, Producer(world, self), self.inbox, RunNotes(is_kept=False)
+        clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
         self.flow = FlowThread(
             FlowContext(**parts, cancels=CancelsTable(), orders=self.keys.orders), *clients, failed=print
         )

@@ -144,7 +144,9 @@ HOOKS: Final = {
     "reserved": Hook(target="quorate.cluster.node.submitting.submits:Submits.reserve", concerns=_any, is_after=True),
     "before-produce": Hook(target=PRODUCE, concerns=_produced),
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
-    "delivered": Hook(target="quorate.cluster.engine.life.record_sorter:RecordSorter.events", concerns=_delivered),
+    "delivered": Hook(
+        target="quorate.cluster.engine.life.record_classifier:RecordClassifier.events", concerns=_delivered
+    ),
     "before-claim": Hook(target="quorate.consensus.key_calls:KeyCalls.claim_future", concerns=_of_pairs),
     "after-claim": Hook(target=ANSWER, concerns=_answered(Operation.CLAIM)),
     "before-run": Hook(target="quorate.executor.executor:Executor.offer", concerns=_offered),

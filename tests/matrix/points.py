@@ -56,7 +56,7 @@ class Point:
 
 # Files that decide
 CLIENT: Final = "cluster/client/conversation.py"
-SORTER: Final = "cluster/engine/life/record_sorter.py"
+CLASSIFIER: Final = "cluster/engine/life/record_classifier.py"
 LIFE: Final = "cluster/engine/life/task_life.py"
 CLAIM: Final = "consensus/ledger/claim.py"
 RULES: Final = "cluster/engine/life/run_rules.py"
@@ -103,7 +103,7 @@ POINTS: Final = (
     _point("reserved", CLIENT, "a block of keys is reserved; nobody has a key of it", Course.PLAIN, Who.TAKER),
     _point("before-produce", CLIENT, "the task has a key; Kafka does not have the task", Course.PLAIN, Who.TAKER),
     _point("after-ack", CLIENT, "Kafka has the task; the client was not told", Course.PLAIN, Who.TAKER),
-    _point("delivered", SORTER, "the record is dispatched; it is neither claimed nor started", Course.PLAIN),
+    _point("delivered", CLASSIFIER, "the record is dispatched; it is neither claimed nor started", Course.PLAIN),
     _point("before-claim", LIFE, "the task is to be claimed; the ledger was not asked", Course.PLAIN),
     _point("after-claim", CLAIM, "the claim is committed; its node has not heard so", Course.PLAIN),
     _point("before-run", RULES, "the claim is heard; no worker has the task", Course.PLAIN),

@@ -31,7 +31,7 @@ from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.engine.members.diagnosis import Finding, diagnose
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
-from quorate.cluster.values.configuration.own_node import OwnNode
+from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.cluster.watched_thread import report_thread_crashes
@@ -121,7 +121,8 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
         except CertificateError as error:
             raise SettingsError(str(error)) from None
     add_cwd_to_path()
-    os.environ.update(OwnNode(api=settings.api).variables())  # a handler module may create a `Client()` on import
+    # A handler module may create a `Client()` on import.
+    os.environ.update(LocalNodeAccess(api=settings.api).variables())
     problems = [
         Finding(is_wrong=True, about=settings.name, sentence=problem) for problem in start_problems(settings, Guard.of)
     ]
@@ -169,9 +170,9 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         raise error_exit(str(error), EXIT_FAILED) from None
     report_thread_crashes(running.fail)
     address = settings.bound(settings.api)
-    # Let handlers call this node's API. `own_node` has the address and credentials that they need.
-    guard, own_node = admit_handlers(settings, Guard.of(settings))
-    os.environ.update(own_node.variables())  # worker processes inherit them
+    # Let handlers call this node's API.
+    guard, node_access = admit_handlers(settings, Guard.of(settings))
+    os.environ.update(node_access.variables())  # worker processes inherit them
     server = ApiServer(
         running,
         address,

@@ -4,9 +4,9 @@ The *ledger* is the state that Raft replicates. It knows a task by its *key*, an
 *session*, a leased membership. A *claim* in the ledger gives one session the right to run a task, and starts a numbered
 *attempt*. A *mark* records that the task has finished, with any outcome.
 
-Retries and exactly-once tasks, among others, are claimed before they run (`record_sorter.py` has the rules). First runs
-of at-least-once tasks usually start without a claim. If the node loses the task's Kafka partition during such a run, it
-claims the task while it is running, so that the partition's next owner does not start it too.
+Retries and exactly-once tasks, among others, are claimed before they run (`record_classifier.py` has the rules). First
+runs of at-least-once tasks usually start without a claim. If the node loses the task's Kafka partition during such a
+run, it claims the task while it is running, so that the partition's next owner does not start it too.
 
 Two mechanisms deal with interrupted attempts:
 

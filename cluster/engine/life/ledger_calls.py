@@ -103,8 +103,9 @@ class LedgerCalls:
     `on_answer()` is called, on any thread, when a claim or a release has been answered.
 
     Attributes:
-        is_awaited: Whether anything may be waiting for marks, such as a client that wants a result, or the transfer of
-            a partition to another node. If not, the marks of tasks that succeeded without a claim are sent less often.
+        has_mark_waiters: Whether anything may be waiting for marks, such as a client that wants a result, or the
+            transfer of a partition to another node. If not, the marks of tasks that succeeded without a claim are sent
+            less often.
         repeats: The number of repeated calls.
     """
 
@@ -115,9 +116,9 @@ class LedgerCalls:
         self._due: dict[CallType, float] = {}  # the earliest time of the next call of each type
         self._answered: deque[tuple[_Call, Future[Any]]] = deque()  # filled by any thread
         self._to_repeat: list[tuple[float, _Call, str]] = []  # when to repeat which call, and its ID
-        # While `is_awaited` is false, a call for `_UNCLAIMED_SUCCESSES` must also wait until this time.
+        # While `has_mark_waiters` is false, a call for `_UNCLAIMED_SUCCESSES` must also wait until this time.
         self._unawaited_due = 0.0
-        self.is_awaited = True
+        self.has_mark_waiters = True
         self.repeats = 0
 
     def add(self, instruction: LedgerInstruction) -> None:
@@ -204,7 +205,7 @@ class LedgerCalls:
     def _due_at(self, call_type: CallType, now: float) -> float:
         """Return when the next call of this type may be sent."""
         due = self._due.get(call_type, now)
-        if not self.is_awaited and call_type == _UNCLAIMED_SUCCESSES:
+        if not self.has_mark_waiters and call_type == _UNCLAIMED_SUCCESSES:
             return max(due, self._unawaited_due)
         return due
 

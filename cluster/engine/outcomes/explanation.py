@@ -43,8 +43,8 @@ class TaskFacts:
         purged: The operators' commands that have dropped the queued tasks of its handler or lane.
         is_handler_known: Whether some node has its handler.
         in_executor: Its state in this node's executor, queued or running, if it was dispatched here.
-        handler_here: For a task that has not been dispatched, the state that it would have in this node's executor.
-            It gives the handler's concurrency limit and number of running tasks on this node.
+        local_handler_load: For a task that has not been dispatched, the state that it would have in this node's
+            executor. It gives the handler's concurrency limit and number of running tasks on this node.
         dispatched_count: How many tasks of its handler are dispatched in the cluster.
         lane_here: The load of its lane on this node.
         backlog: The backlog of its lane in the cluster.
@@ -70,7 +70,7 @@ class TaskFacts:
     purged: Sequence[Change] = ()
     is_handler_known: bool = True
     in_executor: TaskPlace | None = None
-    handler_here: TaskPlace | None = None
+    local_handler_load: TaskPlace | None = None
     dispatched_count: int = 0
     lane_here: LaneStatistics | None = None
     backlog: LaneBacklog | None = None
@@ -206,7 +206,7 @@ class _Explainer:
                 "the node that owns its partition is behind, restarting or unable to reach Kafka (see `quorate nodes`)",
             )
         if facts.lane and facts.backlog is not None:
-            if limit := self._handler_limit(facts.handler_here):
+            if limit := self._handler_limit(facts.local_handler_load):
                 return "handler-limit", f"the task is queued: {limit}"
             backlog = facts.backlog
             work = f" (about {_duration(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""

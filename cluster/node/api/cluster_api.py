@@ -1,6 +1,6 @@
 """The node's API methods for node status, cluster membership and upgrades.
 
-Each method delegates to a component of the node. `keys` is the component that gives access to the Raft group and to the
+Each method delegates to a component of the node. `ledger` gives access to the Raft group and to the
 *ledger*, the state that Raft replicates to every node.
 """
 
@@ -81,9 +81,9 @@ class ClusterApi:
         """
         deadline = time.monotonic() + timeout_s
         # A restored cluster must take over its Kafka topics first, because a new voter would prevent the takeover.
-        self._components.topics_owner.await_takeover(timeout_s)
+        self._components.topic_ownership.await_takeover(timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
-        return self._components.changes.change_members(self._components.keys.add_member, node, left_s)
+        return self._components.changes.change_members(self._components.ledger.add_member, node, left_s)
 
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
         """Remove a voter from the Raft group. Safe to repeat.
@@ -99,7 +99,7 @@ class ClusterApi:
             Refused: The address is invalid, or the group rejected the change.
             Unavailable: The change was not confirmed in time.
         """
-        return self._components.changes.change_members(self._components.keys.remove_member, node, timeout_s)
+        return self._components.changes.change_members(self._components.ledger.remove_member, node, timeout_s)
 
     def session_ended(self, node: str, session: int, *, timeout_s: float) -> None:
         """Close the session of a node that has died, so that its claims can be taken over immediately.

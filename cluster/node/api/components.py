@@ -1,6 +1,6 @@
 """The components of a node that implement its API. `node/parts.py` constructs them.
 
-In both classes, `keys` is this node's access to the ledger, the state that Raft replicates.
+The *ledger* is the state that Raft replicates.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.submitting.backlog import Backlog
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.node.topics.topics_owner import TopicsOwner
+from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.views import NodeViews
 from quorate.consensus import KeyService
 
@@ -35,7 +35,7 @@ from quorate.consensus import KeyService
 class QueueComponents:
     """The components for listing queues. `partition_count` is that of the task topic, or 0 if it is unknown."""
 
-    keys: KeyService
+    ledger: KeyService
     backlog: Backlog
     peers: PeerQueries
     waiting: WaitingTasks
@@ -48,8 +48,8 @@ class QueueComponents:
 class ApiComponents:
     """The components that the API methods call."""
 
-    keys: KeyService
-    topics_owner: TopicsOwner
+    ledger: KeyService
+    topic_ownership: TopicOwnership
     submits: Submits
     tasks: NodeTasks
     cancels: Cancels

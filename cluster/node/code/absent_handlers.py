@@ -26,28 +26,28 @@ class AbsentHandlers:
     """The stored handler names. One thread calls `update`. `loaded` is the executor's live mapping of handlers.
 
     Attributes:
-        days: The handlers that were stored before the restart and have not been loaded since, each with the day on
-            which it was last loaded, counted from the Unix epoch. Any thread may read this.
+        day_by_handler: The handlers that were stored before the restart and have not been loaded since, each with the
+            day on which it was last loaded, counted from the Unix epoch. Any thread may read this.
     """
 
     def __init__(self, data_dir: Path, loaded: Mapping[str, Handler]) -> None:
         self._path, self._loaded = data_dir / FILE_NAME, loaded
-        self.days: Mapping[str, int] = {}
+        self.day_by_handler: Mapping[str, int] = {}
         try:
-            self.days = {name: int(day) for name, day in json.loads(self._path.read_bytes()).items()}
+            self.day_by_handler = {name: int(day) for name, day in json.loads(self._path.read_bytes()).items()}
         except FileNotFoundError:
             pass
         except (OSError, ValueError, TypeError, AttributeError, OverflowError) as error:
             _log.warning("remote_handlers_not_read path=%s why=%s", self._path, error)
-        self._stored = self.days
+        self._stored = self.day_by_handler
         self.update()
 
     def update(self) -> None:
         """Compare the stored names with the loaded handlers, and rewrite the file if they differ."""
         today, loaded = int(time.time()) // DAY_S, dict(self._loaded)
-        recent = {name: day for name, day in self.days.items() if today - day <= REMEMBERED_DAYS}
-        self.days = {name: day for name, day in recent.items() if name not in loaded}
-        known = {**self.days, **{name: today for name, handler in loaded.items() if handler.source.is_remote}}
+        recent = {name: day for name, day in self.day_by_handler.items() if today - day <= REMEMBERED_DAYS}
+        self.day_by_handler = {name: day for name, day in recent.items() if name not in loaded}
+        known = {**self.day_by_handler, **{name: today for name, handler in loaded.items() if handler.source.is_remote}}
         if known != self._stored:
             self._stored, temporary = known, self._path.with_suffix(".new")
             try:

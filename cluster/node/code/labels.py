@@ -48,8 +48,8 @@ class ClusterLabels:
         self._handlers: Mapping[str, Handler] = {}
         self._thread = WatchedThread("labels", self._run, failed)
 
-    def start(self, keys: KeyService, executor: Executor) -> None:
-        self._keys, self._executor, self._handlers = keys, executor, executor.handlers
+    def start(self, ledger: KeyService, executor: Executor) -> None:
+        self._ledger, self._executor, self._handlers = ledger, executor, executor.handlers
         self._thread.start()
 
     def stop(self) -> None:
@@ -104,12 +104,12 @@ class ClusterLabels:
         """Propose new labels and, on the leader, remove those of former members. Return False if that failed."""
         changed = labels_to_replicate(self._executor.labels(), reported_by(self.table.rows, self._node))
         commands = [learn(self._node, changed)] if changed else []
-        former_nodes = {key.node for key in self.table.rows} - set(self._keys.nodes()) - {self._node}
-        if former_nodes and self._keys.statistics().is_leader:
+        former_nodes = {key.node for key in self.table.rows} - set(self._ledger.nodes()) - {self._node}
+        if former_nodes and self._ledger.statistics().is_leader:
             commands.append(forget(former_nodes))
         try:
             for command in commands:
-                self._keys.command(command, timeout_s=COMMAND_TIMEOUT_S)
+                self._ledger.command(command, timeout_s=COMMAND_TIMEOUT_S)
         except (NoQuorum, OutcomeUnknown) as error:
             _log.debug("labels_not_told why=%s", error)  # a missing quorum is reported elsewhere
             return False

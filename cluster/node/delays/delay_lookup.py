@@ -60,9 +60,9 @@ class Due(NamedTuple):
     traceback: str = ""
 
 
-def is_confirmed(keys: KeyService, value: str) -> bool:
-    """Return whether the replacement ID `value` is confirmed in `keys`, this node's replica of the ledger."""
-    binding = keys.binding(value)
+def is_confirmed(ledger: KeyService, value: str) -> bool:
+    """Return whether the replacement ID `value` is confirmed in this node's replica of the ledger."""
+    binding = ledger.binding(value)
     return binding is not None and binding.confirmed
 
 

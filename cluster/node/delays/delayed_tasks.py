@@ -50,8 +50,8 @@ class _ScanResult(NamedTuple):
 class DelayedTasks:
     """Lists delayed tasks and pending retries. Thread-safe, because no state is kept between requests."""
 
-    def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
-        self._kafka, self._ledger = kafka, keys
+    def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService) -> None:
+        self._kafka, self._ledger = kafka, ledger
         self._topics, self._group = list(delay_topics(prefix)), delay_group(prefix)
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:

@@ -101,7 +101,7 @@ class Delayer:
         kafka: How to reach the brokers.
         prefix: The cluster's topic prefix.
         producer: A producer with `acks=all`.
-        keys: The ledger, of which only the local replica is read.
+        ledger: The ledger, of which only the local replica is read.
         sink: Receives short tasks that are due.
         name: The Kafka client ID.
         lane_for: Returns the lane (cost class, such as "cpu-short") of a handler and kind (a subset of its tasks).
@@ -115,7 +115,7 @@ class Delayer:
         kafka: KafkaAccess | str,
         prefix: str,
         producer: TaskProducer,
-        keys: KeyService,
+        ledger: KeyService,
         sink: DueTaskSink,
         *,
         name: str,
@@ -124,7 +124,7 @@ class Delayer:
         failed: Callable[[BaseException], None],
         wall_s: Callable[[], float] = time.time,
     ) -> None:
-        self._ledger, self._sink, self._lane_for, self._flushes, self._wall_s = keys, sink, lane_for, flushes, wall_s
+        self._ledger, self._sink, self._lane_for, self._flushes, self._wall_s = ledger, sink, lane_for, flushes, wall_s
         self._consumer, self._deleter = TierConsumer(kafka, prefix, name), RecordDeleter(kafka)
         self._tier_delays = delay_topics(prefix)
         routes = Routes(
@@ -134,7 +134,7 @@ class Delayer:
             local_capacity=self._offer_capacity,
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
         )
-        self._delay_flow = DelayFlow(routes, executed=keys.executed, is_confirmed=partial(is_confirmed, keys))
+        self._delay_flow = DelayFlow(routes, executed=ledger.executed, is_confirmed=partial(is_confirmed, ledger))
         self._offered = DueRuns()  # the tasks that were offered to the sink and have not come back
         self._truncation = TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())

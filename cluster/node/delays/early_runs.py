@@ -19,7 +19,7 @@ from quorate.cluster.engine.life.retry_record import with_claim_required
 from quorate.cluster.engine.outcomes.unfinished_pages import NOT_DELAYED
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
-from quorate.cluster.node.submitting.confirmed_store import ToStore, store_bound
+from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
 from quorate.cluster.values.log.topics import delay_topic
@@ -36,13 +36,13 @@ _log = logging.getLogger(__name__)
 class EarlyRuns:
     """Implements `run_now`. Thread-safe. `producer` must use `acks=all`."""
 
-    def __init__(self, prefix: str, keys: KeyService, delays: DelayLookup, producer: TaskProducer) -> None:
-        self._topic, self._keys, self._delays, self._producer = delay_topic(prefix, None), keys, delays, producer
+    def __init__(self, prefix: str, ledger: KeyService, delays: DelayLookup, producer: TaskProducer) -> None:
+        self._topic, self._ledger, self._delays, self._producer = delay_topic(prefix, None), ledger, delays, producer
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         """Make the tasks due now, and return a result for each key. An empty error means success."""
         deadline = time.monotonic() + timeout_s
-        unfinished = {key for key in keys if 0 < key < 2**63 and self._keys.outcome(key) is None}
+        unfinished = {key for key in keys if 0 < key < 2**63 and self._ledger.outcome(key) is None}
         records, is_complete = self._delays.records(unfinished, timeout_s / 2)
         now_ms, errors, copies = time.time_ns() // 1_000_000, dict[int, str](), list[ToStore]()
         for key in keys:
@@ -59,6 +59,8 @@ class EarlyRuns:
                     errors[key] = str(error)
         if copies:
             _log.info("run_now who=%s tasks=%d first=%d", who or "unknown", len(copies), copies[0].key)
-            for one in store_bound(self._keys, self._producer, copies, timeout_s=max(0.1, deadline - time.monotonic())):
+            for one in bind_and_store(
+                self._ledger, self._producer, copies, timeout_s=max(0.1, deadline - time.monotonic())
+            ):
                 errors[one.key] = "" if one.error is None else OUTCOME_UNKNOWN
         return [RunNowView(key=key, error=errors[key]) for key in keys]

@@ -56,13 +56,13 @@ class Scheduler:
         node: str,
         table: SchedulesTable,
         has_changed: threading.Event,
-        keys: KeyService,
+        ledger: KeyService,
         submits: Submits,
         producer: TaskProducer,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._node, self._table, self._keys = node, table, keys
+        self._node, self._table, self._ledger = node, table, ledger
         self._submits, self._producer = submits, producer
         self._has_changed = has_changed
         self._agenda: Agenda | None = None  # only while this node leads
@@ -98,12 +98,12 @@ class Scheduler:
 
     def _step(self) -> None:
         """On the leader, decide the due schedules and store the open firings. Other nodes do nothing."""
-        if self._keys.leader() != self._node:
+        if self._ledger.leader() != self._node:
             self._agenda = None
             self._has_changed.clear()
             return
         if self._agenda is None:
-            self._keys.barrier(timeout_s=TIMEOUT_S)  # so that the local replica has all earlier decisions
+            self._ledger.barrier(timeout_s=TIMEOUT_S)  # so that the local replica has all earlier decisions
             self._agenda = Agenda()
             self._has_changed.set()
         self._update_agenda(self._agenda)
@@ -135,12 +135,12 @@ class Scheduler:
                 count += len(decision.times)
             if count >= BATCH_MAX:
                 break
-        new_keys = iter(self._submits.draw(count, TIMEOUT_S))
+        new_keys = iter(self._submits.issue_keys(count, TIMEOUT_S))
         proposals: list[tuple[str, Decision, Future[Any]]] = []
         for state, decision in decided:
             firings = [Firing(time_ms, next(new_keys)) for time_ms in decision.times]
             command = fire(state, decision.through_ms, firings, decision.skipped)
-            future = self._keys.command_future(command, timeout_s=TIMEOUT_S)
+            future = self._ledger.command_future(command, timeout_s=TIMEOUT_S)
             proposals.append((state.schedule.name, decision, future))
         are_accepted = [self._is_accepted(*proposal) for proposal in proposals]
         if not all(are_accepted):
@@ -188,7 +188,7 @@ class Scheduler:
         errors = store_confirmed(
             self._producer,
             records,
-            lambda key: self._keys.command_future(confirm(names[key], [key]), timeout_s=CONFIRM_S),
+            lambda key: self._ledger.command_future(confirm(names[key], [key]), timeout_s=CONFIRM_S),
             timeout_s=TIMEOUT_S,
         )
         for name, why in {names[key]: why for key, why in errors.items()}.items():
@@ -216,4 +216,4 @@ class Scheduler:
         self._backoffs[name] = until, why
 
     def _is_executed(self, key: int) -> bool:
-        return self._keys.is_executed(key)
+        return self._ledger.is_executed(key)

@@ -31,8 +31,8 @@ _log = logging.getLogger(__name__)
 class Schedules:
     """The schedule calls of the API. Thread-safe. `scheduler.py` fires the schedules."""
 
-    def __init__(self, keys: KeyService, table: SchedulesTable, submits: Submits) -> None:
-        self._keys, self._table, self._submits = keys, table, submits
+    def __init__(self, ledger: KeyService, table: SchedulesTable, submits: Submits) -> None:
+        self._ledger, self._table, self._submits = ledger, table, submits
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
         """Create or replace a schedule. Return False if an identical one exists."""
@@ -42,14 +42,14 @@ class Schedules:
             _log.warning("cron_step_is_uneven name=%s: %s", validated.name, warning)
         command = add(validated, who or "unknown", is_replacing=is_replacing)
         with ledger_errors(LIST_COMMAND):
-            return bool(self._keys.command(command, timeout_s=timeout_s))
+            return bool(self._ledger.command(command, timeout_s=timeout_s))
 
     def change(self, verb: str, name: str, *, key: int, who: str, timeout_s: float) -> None:
         """Pause, resume, remove or run a schedule. `key` is the ID of the task that "run" creates."""
         command = change(verb, name, key, who or "unknown")
         deadline = time.monotonic() + timeout_s
         with ledger_errors(LIST_COMMAND):
-            self._keys.command(command, timeout_s=timeout_s)
+            self._ledger.command(command, timeout_s=timeout_s)
             if verb == "pause":
                 self._fence_firings(name, deadline)
 
@@ -57,7 +57,7 @@ class Schedules:
         """Make the ledger refuse any further firing of `name` that the leader decided on before it saw the pause."""
         while (state := self._table.get(name)) is not None and state.is_paused:
             try:
-                self._keys.command(fence_firings(state), timeout_s=max(0.0, deadline - time.monotonic()))
+                self._ledger.command(fence_firings(state), timeout_s=max(0.0, deadline - time.monotonic()))
             except RefusedByLedger:  # such a firing was applied first
                 continue
             return
@@ -65,5 +65,5 @@ class Schedules:
     def page(self, names: Sequence[str], *, after: str, coming: int, timeout_s: float) -> SchedulesPage:
         """List the schedules whose names sort after `after`, each with its next `coming` firing times."""
         with ledger_errors(LIST_COMMAND):
-            self._keys.barrier(timeout_s=timeout_s)  # so that changes made through other nodes are visible
+            self._ledger.barrier(timeout_s=timeout_s)  # so that changes made through other nodes are visible
         return page_of(self._table.states(), names, after=after, coming=coming)

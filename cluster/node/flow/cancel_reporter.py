@@ -44,7 +44,7 @@ class CancelReporter:
 
     Args:
         table: The ledger's table of pending cancellations.
-        keys: This node's access to the ledger.
+        ledger: This node's access to the ledger.
         executor: Runs this node's tasks.
         fast_path: Tracks the first runs of at-least-once tasks.
         life: Tracks all other tasks in flight.
@@ -54,14 +54,14 @@ class CancelReporter:
     def __init__(
         self,
         table: CancelsTable,
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         fast_path: FastPath,
         life: TaskLife,
         *,
         wake: Callable[[], None],
     ) -> None:
-        self._table, self._keys, self._executor, self._wake = table, keys, executor, wake
+        self._table, self._ledger, self._executor, self._wake = table, ledger, executor, wake
         self._fast_path, self._life = fast_path, life
         self._cancelled = CancelledTasks()
         self._pending: _PendingReport | None = None
@@ -80,13 +80,13 @@ class CancelReporter:
         return self._state is not before
 
     @property
-    def is_open(self) -> bool:
+    def has_cancelled_in_flight(self) -> bool:
         """Whether any cancelled task is still in flight on this node."""
         return self._cancelled.is_open
 
     def ended(self, outcomes: Sequence[Outcome]) -> None:
         """Record that the cancelled tasks among `outcomes` had started, unless the executor returned them unstarted."""
-        if self.is_open:
+        if self.has_cancelled_in_flight:
             for outcome in outcomes:
                 if outcome.status is not Status.RETURNED:
                     self._cancelled.ended(outcome.key)
@@ -142,7 +142,7 @@ class CancelReporter:
 
     def _send_report(self, now: float) -> None:
         """Acknowledge the cancellations that were applied here, and name the tasks that had already started."""
-        session = self._keys.session
+        session = self._ledger.session
         if self._pending is not None or session is None or now < self._retry_at:
             return
         reported_session, _ = self._reported
@@ -151,6 +151,6 @@ class CancelReporter:
         report = self._cancelled.report()
         if report.started or (session, report.number) > self._reported:
             command = acknowledge(session, report.number, report.started)
-            future = self._keys.command_future(command, timeout_s=REPORT_TIMEOUT_S)
+            future = self._ledger.command_future(command, timeout_s=REPORT_TIMEOUT_S)
             self._pending = _PendingReport(session, report, future)
             future.add_done_callback(lambda _: self._wake())

@@ -63,7 +63,7 @@ from quorate.cluster.engine.life.retry_record import RetryPlanner
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.failure_log import FailureLog
-from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.log.topics import dead_topic, results_topic
@@ -86,32 +86,32 @@ class ClaimedTasks:
     handler and *kind*, an optional name for a subset of the handler's tasks.
 
     Args:
-        keys: The ledger's API.
+        ledger: The ledger's API.
         executor: Runs handlers and checks.
         life: The state machine.
         retrying: Decides whether and when a failed task is retried.
         store: Writes results, retries and dead-letter records to Kafka.
-        notes: Records runs in the run history.
+        history_buffer: Records runs in the run history.
         settled: The output list, which this object appends to.
         wake: Wakes the flow thread when the ledger has answered.
     """
 
     def __init__(
         self,
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         life: TaskLife,
         retrying: RetryPlanner,
         store: ReliableStore[ToStore],
-        notes: RunNotes,
+        history_buffer: HistoryBuffer,
         settled: list[Complete | GiveBack],
         *,
         wake: Callable[[], None],
     ) -> None:
-        self._prefix, self._ledger, self._executor = retrying.prefix, keys, executor
-        self._retry_planner, self.store, self._run_history = retrying, store, notes
+        self._prefix, self._ledger, self._executor = retrying.prefix, ledger, executor
+        self._retry_planner, self.store, self._history_buffer = retrying, store, history_buffer
         self._settled = settled
-        self._ledger_calls = LedgerCalls(keys, wake)
+        self._ledger_calls = LedgerCalls(ledger, wake)
         self.failures = FailureLog()
         self._checks: list[Task] = []
         self._starting_by_key: dict[int, tuple[str, str]] = {}  # the handler and kind of each task in `starting`
@@ -156,7 +156,7 @@ class ClaimedTasks:
             else:
                 with_results.append(outcome)
         run_s = {one.key: one.wall_s for one in outcomes if one.status is Status.DONE and one.checked is None}
-        for key in self._run_history.chosen(list(run_s)):  # the history keeps only a sample of successful runs
+        for key in self._history_buffer.sample(list(run_s)):  # the history keeps only a sample of successful runs
             self._record_run(key, RunState.DONE, run_s=run_s[key])
         if without_results:
             self.handle(RunsSucceeded(keys=without_results), now)
@@ -216,7 +216,7 @@ class ClaimedTasks:
         if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
             ending = Ending.FAILED  # only some of the workers have the handler
         if ending in (Ending.FAILED, Ending.DIED):
-            self._run_history.failed(key, outcome.wall_s)
+            self._history_buffer.save_failure_timing(key, outcome.wall_s)
         return describe_end(ending, outcome, record, self._retry_planner)
 
     def _record_run(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
@@ -224,7 +224,7 @@ class ClaimedTasks:
         record = self.life.record(key)
         if record is not None:
             attempt, _session = self.life.holds(key)  # the attempt is 0 without a claim
-            self._run_history.note(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
+            self._history_buffer.record(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
 
     def _send_checks(self) -> None:
         try:
@@ -255,7 +255,7 @@ class ClaimedTasks:
                 counters["overtaken"] += overtaken
                 counters[event.outcome] += len(event.keys) - overtaken
                 if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
-                    for key in self._run_history.chosen(event.keys):
+                    for key in self._history_buffer.sample(event.keys):
                         self._record_run(key, RunState(event.outcome))
             case DoubtAnswered():
                 counters["doubted"] += len(event.doubted)
@@ -312,7 +312,7 @@ class ClaimedTasks:
                 self.failures.retrying(
                     envelope.handler, instruction.key, instruction.attempt, instruction.after_s, instruction.error
                 )
-                self._run_history.note(
+                self._history_buffer.record(
                     instruction.key,
                     record.value,
                     RunState.FAILED,
@@ -324,7 +324,7 @@ class ClaimedTasks:
                 topic, value = forward.topic, forward.value
             case StoreDead():
                 self.failures.died(envelope.handler, instruction.key, instruction.attempt, instruction.reason)
-                self._run_history.note(
+                self._history_buffer.record(
                     instruction.key,
                     record.value,
                     RunState(instruction.outcome),

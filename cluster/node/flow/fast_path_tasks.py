@@ -36,7 +36,7 @@ from quorate.cluster.engine.life.instructions import MarkUnclaimed
 from quorate.cluster.engine.life.ledger_calls import LedgerCalls
 from quorate.cluster.engine.life.retry_record import with_tenant
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
-from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import RunState
@@ -55,23 +55,23 @@ class FastPathTasks:
     receives the Kafka records that the fast path is done with: `Complete` if their offsets may be committed, and
     `GiveBack` if they must be dispatched again.
 
-    `store` writes to Kafka, and retries until the write is acknowledged. `notes` collects finished runs for the run
-    history.
+    `store` writes to Kafka, and retries until the write is acknowledged. `history_buffer` collects finished runs for
+    the run history.
     """
 
     def __init__(
         self,
         prefix: str,
-        keys: KeyService,
+        ledger: KeyService,
         fast_path: FastPath,
         store: ReliableStore[ToStore],
-        notes: RunNotes,
+        history_buffer: HistoryBuffer,
         settled: list[Complete | GiveBack],
         *,
         wake: Callable[[], None],
     ) -> None:
         self._prefix, self.store, self._settled = prefix, store, settled
-        self._ledger_calls, self._notes = LedgerCalls(keys, wake), notes
+        self._ledger_calls, self._history_buffer = LedgerCalls(ledger, wake), history_buffer
         self.overtaken = 0
         self.fast_path = fast_path
         self.dead_lettered: Counter[str] = Counter()  # tasks that were dead-lettered without running, by handler
@@ -101,13 +101,13 @@ class FastPathTasks:
             case StoreDead(key=int(key)):
                 self.handle(Stored(keys=[key]))
 
-    def turn(self, now: float, *, is_awaited: bool) -> None:
+    def turn(self, now: float, *, has_mark_waiters: bool) -> None:
         """Process Kafka's acknowledgments and the ledger's answers, and then send the pending marks.
 
-        `is_awaited` says whether anything may be waiting for the marks, such as a client that wants a result. If not,
-        the marks of successful tasks are sent less often.
+        `has_mark_waiters` says whether anything may be waiting for the marks, such as a client that wants a result. If
+        not, the marks of successful tasks are sent less often.
         """
-        self._ledger_calls.is_awaited = is_awaited
+        self._ledger_calls.has_mark_waiters = has_mark_waiters
         for request, positions in self.store.stored(now):
             self._stored(request, positions)
         self.store.send_again(now)
@@ -123,8 +123,8 @@ class FastPathTasks:
                 self.handle(Overtaken(keys=overtaken, outcome=event.outcome))
             if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
                 # Add these tasks to the run history, which keeps only a sample of them.
-                sampled_keys, record_values = self.fast_path.values(self._notes.chosen(keys))
-                self._notes.ended(sampled_keys, record_values, RunState(event.outcome))
+                sampled_keys, record_values = self.fast_path.values(self._history_buffer.sample(keys))
+                self._history_buffer.record_batch(sampled_keys, record_values, RunState(event.outcome))
             self.counters["marked"] += len(keys)
             self.counters[event.outcome] += len(keys)
             self.handle(Marked(keys=keys))
@@ -145,7 +145,7 @@ class FastPathTasks:
                 # Write to the dead-letter topic. A record that is not a task has no key or queue, and is kept as it is.
                 raw_key, topic = instruction.raw_key, ""
                 if key is not None and queue is not None:
-                    self._notes.note(key, value, RunState.DEAD, error=instruction.reason)
+                    self._history_buffer.record(key, value, RunState.DEAD, error=instruction.reason)
                     self.dead_lettered[decode_envelope(value).handler] += 1
                     # A dead-letter record has no queue header. The tenant is therefore stored in the value, and the
                     # queue's lane (cost class) and priority are stored in the form of a topic name.

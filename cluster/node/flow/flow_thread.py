@@ -12,7 +12,7 @@ The thread connects two objects. `TaskQueues` keeps an in-memory *index* of the 
 start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` takes over each
 task that starts here, until its record is *settled*: either completed, or given back to its queue.
 
-`context.keys` is the *ledger*, the state that Raft replicates. It tracks each task by its *key*, an integer ID. A
+The *ledger* is the state that Raft replicates. It tracks each task by its *key*, an integer ID. A
 *mark* there records a task as executed, and a *claim* keeps other nodes from starting a task. The ledger's connections
 also carry the messages between nodes.
 
@@ -48,9 +48,9 @@ from quorate.cluster.engine.life.fast_path_events import Complete, GiveBack
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, Signal
 from quorate.cluster.node.flow.node_state import FlowContext
-from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
@@ -102,14 +102,14 @@ class FlowThread:
         scanner: LogScanner,
         producer: TaskProducer,
         inbox: FlowInbox,
-        notes: RunNotes,
+        history_buffer: HistoryBuffer,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
         self._context, self._scanner, self._inbox = context, scanner, inbox
-        self._tasks = tasks = TasksInFlight(context, producer, inbox, notes)
+        self._tasks = tasks = TasksInFlight(context, producer, inbox, history_buffer)
         cache_bytes = context.settings.cache_mb << 20
-        self._queues = TaskQueues(context.keys, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
+        self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
         # Writes the records that `TaskQueues` wants copied to the end of the task topic, until Kafka acknowledges them.
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
@@ -132,7 +132,7 @@ class FlowThread:
     def start(self, delayer: DueSource, connection: LeaderContact) -> None:
         self._delayer, self._connection = delayer, connection
         self._context.limits.on_change = self._inbox.wake
-        self._context.keys.on_message = lambda peer, data: self._inbox.put(PeerMessage(peer, data))
+        self._context.ledger.on_message = lambda peer, data: self._inbox.put(PeerMessage(peer, data))
         self._thread.start()
 
     @property
@@ -208,7 +208,7 @@ class FlowThread:
         """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""
         tasks, queues = self._tasks, self._queues
         self._is_connected = not self._connection.is_cut_off
-        tasks.follow_cancellations(now)
+        tasks.apply_cancellations(now)
         for item in items:
             self._handle_item(item, now, wall_ms)
         for copy, positions in self._copies.stored(now):
@@ -220,7 +220,7 @@ class FlowThread:
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
         # Marks may be held back to batch them, unless a caller on any node or a partition handover is waiting for them.
         has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
-        tasks.turn(now, is_awaited=has_waiters or queues.is_handing_over)
+        tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over)
         self._report_settled(now)
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         self._publish(now)
@@ -281,8 +281,8 @@ class FlowThread:
     def _execute(self, instructions: Sequence[Instruction], now: float) -> None:
         """Carry out the instructions of `TaskQueues`.
 
-        `tasks.sorter` turns records into events for the state machines of `TasksInFlight`, and decides which tasks need
-        a claim before they run.
+        `tasks.classifier` turns records into events for the state machines of `TasksInFlight`, and decides which tasks
+        need a claim before they run.
         """
         tasks = self._tasks
         for instruction in instructions:
@@ -293,11 +293,11 @@ class FlowThread:
                 case Deliver(records=records, claims=claims):  # start these tasks on this node
                     self._queues.counters["delivered"] += len(records.offsets)
                     self._has_tenants |= bool(records.origin.queue.tenant)
-                    tasks.deliver(tasks.sorter.events(records, claims), now)
+                    tasks.deliver(tasks.classifier.events(records, claims), now)
                 case Send(peer=peer, data=data):
-                    self._context.keys.send(peer, data)
+                    self._context.ledger.send(peer, data)
                 case Propose(command=command):  # a command for the ledger, whose result is not needed
-                    self._context.keys.command_future(command)
+                    self._context.ledger.command_future(command)
                 case Progress():  # how far a partition is finished, to be stored in Kafka
                     self._scanner.save(instruction)
                 case Reread():  # read records from Kafka again
@@ -308,7 +308,7 @@ class FlowThread:
                     else:
                         self._delayer.give_back(origin, offsets, instruction.was_dispatched)
                 case Discard(records=records, outcome=outcome):  # tasks that end without running
-                    tasks.deliver(tasks.sorter.discard(records, outcome), now)
+                    tasks.deliver(tasks.classifier.discard(records, outcome), now)
                 case Copy(keys=keys, values=values, partition=partition):
                     topic = tasks_topic(self._context.settings.prefix)
                     self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)

@@ -34,7 +34,7 @@ class FlowContext:
     """The parts of a node that the flow thread works with.
 
     Attributes:
-        keys: This node's access to the ledger, the state that Raft replicates.
+        ledger: This node's access to the ledger, the state that Raft replicates.
         limits: The limits and rules that operators have set.
         labels: Knows the *lane* of each handler, a cost class such as `cpu-short`.
         others: The latest status of the other nodes, and the handlers that they have.
@@ -43,7 +43,7 @@ class FlowContext:
     """
 
     settings: NodeSettings
-    keys: KeyService
+    ledger: KeyService
     executor: Executor
     limits: LimitsInForce
     labels: ClusterLabels
@@ -82,7 +82,7 @@ class LiveNodeState:
 
     def peers(self) -> Collection[str]:
         """Return the addresses of the nodes that this node is connected to."""
-        return self._context.keys.linked()
+        return self._context.ledger.linked()
 
     def is_paused(self, queue: QueueId) -> bool:
         """Return whether an operator has paused the queue's handler or its lane."""

@@ -21,12 +21,12 @@ from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.failed_runs import ENDINGS
 from quorate.cluster.engine.life.fast_path import Entry
 from quorate.cluster.engine.life.fast_path_events import Done, Ending, RunAborted
-from quorate.cluster.engine.life.record_sorter import task_of
+from quorate.cluster.engine.life.record_classifier import task_of
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
-from quorate.cluster.node.flow.run_notes import LONG_S, RunNotes
+from quorate.cluster.node.flow.history_buffer import LONG_S, HistoryBuffer
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.executor import Outcome, Status
@@ -35,8 +35,8 @@ from quorate.executor import Outcome, Status
 class TaskRouter:
     """Routes tasks to their state machine. `unclaimed` drives `FastPath`, and `claimed` drives `TaskLife`.
 
-    `handlers` has the names of this node's handlers, and `notes` records runs in the task history. `counters` counts
-    the unclaimed runs whose worker died or was lost.
+    `handlers` has the names of this node's handlers, and `history_buffer` records runs in the task history. `counters`
+    counts the unclaimed runs whose worker died or was lost.
     """
 
     def __init__(
@@ -46,11 +46,11 @@ class TaskRouter:
         cancels: CancelReporter,
         handlers: Container[str],
         terms: HandlerTerms,
-        notes: RunNotes,
+        history_buffer: HistoryBuffer,
     ) -> None:
         self.counters = {Ending.DIED.value: 0, Ending.LOST.value: 0}
         self._unclaimed, self._claimed = unclaimed, claimed
-        self._cancels, self._handlers, self._terms, self._notes = cancels, handlers, terms, notes
+        self._cancels, self._handlers, self._terms, self._history_buffer = cancels, handlers, terms, history_buffer
 
     def arrived(self, event: life_events.RecordsArrived, now: float) -> None:
         """Pass records that need a claim to `TaskLife`.
@@ -99,17 +99,17 @@ class TaskRouter:
         """Process successful runs that returned None. `run_s` has the run times of the long ones, by key.
 
         This is a cheaper form of `ended`. It falls back on `ended` if one of the keys is claimed, or if any cancelled
-        task is still in flight on this node (`is_open`).
+        task is still in flight on this node.
         """
-        if self._cancels.is_open or not self._claimed.life.keys().isdisjoint(keys):
+        if self._cancels.has_cancelled_in_flight or not self._claimed.life.keys().isdisjoint(keys):
             self.ended([Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys], now)
         else:
             self._report_successes(Done(keys=keys), run_s)
 
     def _report_successes(self, event: Done, run_s: Mapping[int, float]) -> None:
         """Add a sample of these successful unclaimed runs to the history, and pass them all to `FastPath`."""
-        if sampled := self._notes.chosen(event.keys, run_s):
-            self._notes.ended(*self._unclaimed.fast_path.values(sampled), RunState.DONE, run_s)
+        if sampled := self._history_buffer.sample(event.keys, run_s):
+            self._history_buffer.record_batch(*self._unclaimed.fast_path.values(sampled), RunState.DONE, run_s)
         self._unclaimed.handle(event)
 
     def ended(self, outcomes: list[Outcome], now: float) -> None:

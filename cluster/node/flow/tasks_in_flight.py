@@ -26,7 +26,7 @@ from quorate.cluster.engine.life import events as life_events
 from quorate.cluster.engine.life.claimed_task import State
 from quorate.cluster.engine.life.fast_path import FastPath
 from quorate.cluster.engine.life.fast_path_events import Complete, Event, GiveBack
-from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.record_classifier import RecordClassifier
 from quorate.cluster.engine.life.retry_record import RetryPlanner
 from quorate.cluster.engine.life.task_life import TaskLife
 from quorate.cluster.engine.life.terms import HandlerTerms
@@ -35,9 +35,9 @@ from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.flow.cancel_reporter import CancelReporter
 from quorate.cluster.node.flow.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.flow.fast_path_tasks import FastPathTasks
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
-from quorate.cluster.node.flow.run_notes import RunNotes
 from quorate.cluster.node.flow.task_router import TaskRouter
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
 from quorate.cluster.values.log.records import RecordOrigin
@@ -56,14 +56,16 @@ class TasksInFlight:
     Attributes:
         life: The state machine of the claimed tasks.
         state: A view of the node's current state, such as which queues are paused.
-        sorter: Chooses the state machine for each dispatched record.
+        classifier: Chooses the state machine for each dispatched record.
         router: Passes records and outcomes to the right state machine, and moves tasks between the two.
         settled: Records that were completed or given back. The caller reads and clears this list.
         is_stopping: True once the node is stopping, after which nothing is offered to the executor.
     """
 
-    def __init__(self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, notes: RunNotes) -> None:
-        settings, keys, executor, wake = context.settings, context.keys, context.executor, inbox.wake
+    def __init__(
+        self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
+    ) -> None:
+        settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
         self._executor, self._fast_path, self.life = executor, FastPath(), TaskLife()
         self.state = LiveNodeState(context, self._fast_path, self.life)
         self.settled: list[Complete | GiveBack] = []
@@ -73,15 +75,30 @@ class TasksInFlight:
         retrying = RetryPlanner(
             settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
         )
-        self._cancels = CancelReporter(context.cancels, keys, executor, self._fast_path, self.life, wake=wake)
-        self.sorter = RecordSorter(terms, self.life.keys(), self._cancels.unwanted, context.limits.rules)
+        self._cancels = CancelReporter(context.cancels, ledger, executor, self._fast_path, self.life, wake=wake)
+        self.classifier = RecordClassifier(terms, self.life.keys(), self._cancels.unwanted, context.limits.rules)
         self._unclaimed = FastPathTasks(
-            settings.prefix, keys, self._fast_path, ReliableStore(producer, wake), notes, self.settled, wake=wake
+            settings.prefix,
+            ledger,
+            self._fast_path,
+            ReliableStore(producer, wake),
+            history_buffer,
+            self.settled,
+            wake=wake,
         )
         self._claimed = ClaimedTasks(
-            keys, executor, self.life, retrying, ReliableStore(producer, wake), notes, self.settled, wake=wake
+            ledger,
+            executor,
+            self.life,
+            retrying,
+            ReliableStore(producer, wake),
+            history_buffer,
+            self.settled,
+            wake=wake,
         )
-        self.router = TaskRouter(self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, notes)
+        self.router = TaskRouter(
+            self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, history_buffer
+        )
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_executor_full = self._is_fast_path_busy = False
 
@@ -137,7 +154,7 @@ class TasksInFlight:
         """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
         return self._claimed.wait_s(now, self._unclaimed.wait_s(now, longest_s))
 
-    def follow_cancellations(self, now: float) -> None:
+    def apply_cancellations(self, now: float) -> None:
         """Apply changes in the set of cancelled tasks.
 
         Call this first in each turn, so that no task starts after the node has acknowledged its cancellation.
@@ -146,7 +163,7 @@ class TasksInFlight:
             self._claimed.handle(life_events.CancelsChanged(keys=self._cancels.unwanted()), now)
 
     def deliver(self, events: Iterable[Event | life_events.RecordsArrived], now: float) -> None:
-        """Pass dispatched records to the state machine that `sorter` has chosen for them."""
+        """Pass dispatched records to the state machine that `classifier` has chosen for them."""
         for event in events:
             if isinstance(event, life_events.RecordsArrived):
                 self._report_fast_path(now)
@@ -168,13 +185,13 @@ class TasksInFlight:
         """Give back the claimed tasks that have not started, because the node is stopping."""
         self._claimed.handle(life_events.Stopping(), now)
 
-    def turn(self, now: float, *, is_awaited: bool) -> None:
+    def turn(self, now: float, *, has_mark_waiters: bool) -> None:
         """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
 
-        `is_awaited` says whether anything may be waiting for tasks to be marked, such as a client that wants a result.
-        If not, the fast path sends its marks less often.
+        `has_mark_waiters` says whether anything may be waiting for tasks to be marked, such as a client that wants a
+        result. If not, the fast path sends its marks less often.
         """
-        self._unclaimed.turn(now, is_awaited=is_awaited or self.is_stopping)
+        self._unclaimed.turn(now, has_mark_waiters=has_mark_waiters or self.is_stopping)
         self._report_fast_path(now)
         self._claimed.turn(now)
         self._offer(now)

@@ -66,16 +66,16 @@ class OperatorChanges:
 
     The methods raise `Refused` or `Unavailable` if they fail, and are safe to repeat.
 
-    `keys` is this node's client of the ledger. The parameter `who` of the methods names the operator.
+    The parameter `who` of the methods names the operator.
     """
 
-    def __init__(self, keys: KeyService, limits: LimitsInForce, version: VersionTable) -> None:
-        self._keys, self._limits, self._version = keys, limits, version
+    def __init__(self, ledger: KeyService, limits: LimitsInForce, version: VersionTable) -> None:
+        self._ledger, self._limits, self._version = ledger, limits, version
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until a quorum responds and the local replica has all earlier changes."""
         try:
-            self._keys.barrier(timeout_s=timeout_s)
+            self._ledger.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable("nothing was changed: a quorum of the voters did not respond in time") from error
 
@@ -99,7 +99,7 @@ class OperatorChanges:
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
         fields = command(change) if self._version.is_switched else self._command_before_switch(change, timeout_s)
-        change_number, changed_at_ms = self._keys.command(fields, timeout_s=timeout_s)
+        change_number, changed_at_ms = self._ledger.command(fields, timeout_s=timeout_s)
         self._limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         # A purge covers the tasks submitted up to and including its millisecond. Wait until that has passed, so that
         # the caller's next submit is not purged too.
@@ -115,7 +115,7 @@ class OperatorChanges:
         if change.verb is Verb.SET and change.subject.kind in CLUSTER_WIDE:
             # A member that runs 0.1 would ignore a cluster-wide limit. This empty request changes nothing, but is
             # refused while there is such a member.
-            self._keys.share([], timeout_s=timeout_s)
+            self._ledger.share([], timeout_s=timeout_s)
         try:
             return legacy_limits.command(change)
         except CommandRefused as error:
@@ -128,10 +128,10 @@ class OperatorChanges:
 
     def _check_drain(self, node: str) -> None:
         """Raise `Refused` if `node` may not be drained, that is, paused."""
-        keys = self._keys
-        connected = keys.linked() | {keys.statistics().node}  # including this node
+        ledger = self._ledger
+        connected = ledger.linked() | {ledger.statistics().node}  # including this node
         drained = drained_nodes(self._limits.state())
-        if why := drain_refusal(node, known=keys.nodes(), linked=connected, drained=drained):
+        if why := drain_refusal(node, known=ledger.nodes(), linked=connected, drained=drained):
             raise Refused(why)
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
@@ -139,7 +139,7 @@ class OperatorChanges:
         if len(value) > UNIQUE_CHARACTERS_MAX:
             return 0  # a submit with such a long value is refused, so no task has it
         with ledger_errors("quorate unique free"):
-            answer = self._keys.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
+            answer = self._ledger.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
         if answer.key is None:
             return 0
         if not answer.is_free:
@@ -163,18 +163,18 @@ class OperatorChanges:
         """
         deadline = time.monotonic() + timeout_s
         try:
-            self._keys.barrier(timeout_s=timeout_s)
-            found = next((known for known in self._keys.sessions() if known.number == session), None)
+            self._ledger.barrier(timeout_s=timeout_s)
+            found = next((known for known in self._ledger.sessions() if known.number == session), None)
             if found is None or not found.open:
                 return
             if found.node != node:
                 raise Refused(f"session {session} belongs to {found.node}, not to {node}")
-            if node not in self._keys.away():  # the voters that this node is not connected to
+            if node not in self._ledger.away():  # the voters that this node is not connected to
                 raise Refused(f"cannot close the session: {node} is still connected")
             if not is_refused(node):
                 raise Refused(
                     f"cannot close the session: {node} does not refuse connections, so it may still be running"
                 )
-            self._keys.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
+            self._ledger.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"session {session} of {node} may still be open: {error}") from error

@@ -41,8 +41,8 @@ class _PendingRequest(NamedTuple):
 class HeldShares:
     """The shares that belong to `session`, by subject. Not thread-safe."""
 
-    def __init__(self, keys: KeyService) -> None:
-        self._keys = keys
+    def __init__(self, ledger: KeyService) -> None:
+        self._ledger = ledger
         self.session = 0
         self._shares: dict[str, Share] = {}  # as granted by the ledger, less what was returned since
         self._pending: _PendingRequest | None = None
@@ -55,7 +55,7 @@ class HeldShares:
         This also detects that the node has a new session. In that case it updates `session` and discards the shares of
         the previous one.
         """
-        session, until_s = self._keys.lease()
+        session, until_s = self._ledger.lease()
         if session != (previous := self.session):
             self.session, self._shares, self._is_new_session = session, {}, True
             if previous:  # the caller must stop using the former session's shares, even if `resolve` keeps failing
@@ -71,7 +71,7 @@ class HeldShares:
         if self._pending is None and self._is_new_session:
             self._is_new_session = False
             # The last request may have been applied in the new session.
-            shares = {row.name: self._keys.shares(row.name).get(self.session, NO_SHARE) for row in self._last_rows}
+            shares = {row.name: self._ledger.shares(row.name).get(self.session, NO_SHARE) for row in self._last_rows}
             self._shares = {name: share for name, share in shares.items() if share != NO_SHARE}
         return self._pending is None
 
@@ -90,7 +90,7 @@ class HeldShares:
 
     def others(self, subject: str) -> Mapping[int, Share]:
         """Return the other nodes' shares of a limit, by session."""
-        return {session: share for session, share in self._keys.shares(subject).items() if session != self.session}
+        return {session: share for session, share in self._ledger.shares(subject).items() if session != self.session}
 
     def request(self, totals: Mapping[str, int], requests: Mapping[str, ShareRequest]) -> bool:
         """Request the shares that differ from the ledger's, and return whether there were any.
@@ -106,7 +106,7 @@ class HeldShares:
                 self._shares[subject] = Share(min(current.held, desired.hold), desired.wanted)
         if rows:
             self._last_rows = rows
-            send = partial(self._keys.share, rows, timeout_s=REQUEST_TIMEOUT_S)
+            send = partial(self._ledger.share, rows, timeout_s=REQUEST_TIMEOUT_S)
             self._pending = _PendingRequest(rows, partial(_granted_shares, rows, send))
             self._fetch_pending_result()
         return bool(rows)
@@ -121,7 +121,7 @@ class HeldShares:
         except OutcomeUnknown as error:
             if error.call_id:
                 # The request may have been applied. Repeating it under its call ID returns its result.
-                repeat = partial(self._keys.repeat, error.call_id, timeout_s=REQUEST_TIMEOUT_S)
+                repeat = partial(self._ledger.repeat, error.call_id, timeout_s=REQUEST_TIMEOUT_S)
                 self._pending = _PendingRequest(rows, partial(_granted_shares, rows, repeat))
             else:
                 self._pending = _PendingRequest(rows, self._read_shares)
@@ -140,10 +140,10 @@ class HeldShares:
         """
         assert self._pending is not None
         try:
-            self._keys.barrier(timeout_s=REQUEST_TIMEOUT_S)
+            self._ledger.barrier(timeout_s=REQUEST_TIMEOUT_S)
         except OutcomeUnknown as error:  # this is the barrier's call ID, not the request's, so it must not be repeated
             raise NoQuorum(str(error)) from error
-        return [self._keys.shares(row.name).get(self.session, NO_SHARE) for row in self._pending.rows]
+        return [self._ledger.shares(row.name).get(self.session, NO_SHARE) for row in self._pending.rows]
 
 
 def _granted_shares(rows: Sequence[ShareRow], fetch: Callable[[], list[int]]) -> list[Share]:

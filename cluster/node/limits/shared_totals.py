@@ -38,7 +38,7 @@ class SharedTotals:
 
     Args:
         limits: Provides the cluster's configured limits, and passes local limits on to the executor.
-        keys: The ledger's client.
+        ledger: The ledger's client.
         executor: Reports its queued and running tasks.
         flow: The thread that dispatches tasks. It counts the waiting tasks that have not reached the executor yet.
         failed: Called with the exception if the `totals` thread dies.
@@ -47,13 +47,13 @@ class SharedTotals:
     def __init__(
         self,
         limits: LimitsInForce,
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         flow: FlowThread,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._limits, self._executor, self._shares = limits, executor, HeldShares(keys)
+        self._limits, self._executor, self._shares = limits, executor, HeldShares(ledger)
         self._flow = flow
         self._local_limits: Mapping[str, int] = {}  # by subject, as last passed to the executor
         self._thread = OnDemandThread("totals", self._run, failed)

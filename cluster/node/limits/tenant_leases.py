@@ -27,8 +27,8 @@ TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
 class TenantLeases:
     """The `tenants` thread."""
 
-    def __init__(self, flow: FlowThread, keys: KeyService, *, failed: Callable[[BaseException], None]) -> None:
-        self._flow, self._shares = flow, HeldShares(keys)
+    def __init__(self, flow: FlowThread, ledger: KeyService, *, failed: Callable[[BaseException], None]) -> None:
+        self._flow, self._shares = flow, HeldShares(ledger)
         self._thread = WatchedThread("tenants", self._run, failed)
         self.start = self._thread.start
 

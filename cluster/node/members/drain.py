@@ -33,12 +33,12 @@ class Drain:
         self,
         node: str,
         limits: Callable[[], LimitsState],
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         flow: FlowThread,
         keeper: PartitionKeeper,
     ) -> None:
-        self._node, self._limits, self._keys = node, limits, keys
+        self._node, self._limits, self._ledger = node, limits, ledger
         self._executor, self._flow, self._keeper = executor, flow, keeper
         self._is_drained = False
 
@@ -65,7 +65,7 @@ class Drain:
 
     def _hand_over_leadership(self, drained: frozenset[str]) -> None:
         """Transfer leadership to a voter that is not drained. If there is none, this node stays the leader."""
-        if self._keys.statistics().is_leader:
-            for successor in sorted({*self._keys.members()} & self._keys.linked() - drained):
-                if self._keys.hand_over(successor, timeout_s=HAND_OVER_S):
+        if self._ledger.statistics().is_leader:
+            for successor in sorted({*self._ledger.members()} & self._ledger.linked() - drained):
+                if self._ledger.hand_over(successor, timeout_s=HAND_OVER_S):
                     return

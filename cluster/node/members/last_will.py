@@ -24,14 +24,14 @@ from quorate.executor import Executor
 class LastWill:
     """Keeps the fork server's command up to date. `files` are the TLS files, if the other nodes' API uses TLS."""
 
-    def __init__(self, node: str, keys: KeyService, executor: Executor, files: TlsFiles | None) -> None:
-        self._node, self._keys, self._executor, self._files = node, keys, executor, files
+    def __init__(self, node: str, ledger: KeyService, executor: Executor, files: TlsFiles | None) -> None:
+        self._node, self._ledger, self._executor, self._files = node, ledger, executor, files
         self._sent: tuple[str, ...] = ()
 
     def renew(self) -> None:
         """Update the command if the session or the other nodes have changed. One thread calls this periodically."""
-        session, _ = self._keys.lease()
-        peers = [decode_news(status).api for _, status in self._keys.peer_status().values()]
+        session, _ = self._ledger.lease()
+        peers = [decode_news(status).api for _, status in self._ledger.peer_status().values()]
         argv = command(self._node, session, sorted(api for api in peers if api), self._files) if session else ()
         if argv != self._sent:
             self._sent = argv

@@ -17,13 +17,13 @@ STATUS_CURRENT_S = 4.0  # after a longer silence, its partitions may have a new 
 class OtherNodes:
     """One thread calls `refresh` about once a second. Any thread may call the other methods."""
 
-    def __init__(self, keys: KeyService) -> None:
-        self._keys = keys
+    def __init__(self, ledger: KeyService) -> None:
+        self._ledger = ledger
         self._directory = EMPTY_DIRECTORY  # replaced as a whole
 
     def news(self) -> list[NodeNews]:
         """Return the status that each node has recently broadcast."""
-        statuses = self._keys.peer_status().values()
+        statuses = self._ledger.peer_status().values()
         return [decode_news(status) for age_s, status in statuses if age_s < STATUS_EXPIRES_S]
 
     def directory(self) -> HandlerDirectory:
@@ -35,8 +35,8 @@ class OtherNodes:
 
         A disconnected node may be back soon, so its handlers stay in the directory for a while.
         """
-        away = set(self._keys.away())
-        statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._keys.peer_status().items())
+        away = set(self._ledger.away())
+        statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._ledger.peer_status().items())
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
         self._directory = HandlerDirectory.of([news for _, _, news in recent])
         return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

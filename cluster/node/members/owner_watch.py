@@ -29,10 +29,10 @@ class OwnerWatch(WatchedThread):
     """Evicts sessions that are closed, whose node is absent, or whose node no longer votes. `node` is this node."""
 
     def __init__(
-        self, node: str, keys: KeyService, table: PartitionsTable, failed: Callable[[BaseException], None]
+        self, node: str, ledger: KeyService, table: PartitionsTable, failed: Callable[[BaseException], None]
     ) -> None:
         super().__init__("owner-watch", self._watch, failed)
-        self._node, self._keys, self._table, self._absences = node, keys, table, Absences()
+        self._node, self._ledger, self._table, self._absences = node, ledger, table, Absences()
 
     def _watch(self) -> None:
         while not self.stopping.wait(POLL_S):
@@ -41,12 +41,12 @@ class OwnerWatch(WatchedThread):
 
     def _evict_absent(self, sessions: set[int]) -> None:
         """Note which of these sessions are absent, and on the leader evict those that are overdue or closed."""
-        keys = self._keys
-        nodes = {each.number: each.node for each in keys.sessions() if each.open and each.number in sessions}
-        members, linked = set(keys.members()), keys.linked() | {self._node}
-        present = members & (responsive_peers(keys) | {self._node})
+        ledger = self._ledger
+        nodes = {each.number: each.node for each in ledger.sessions() if each.open and each.number in sessions}
+        members, linked = set(ledger.members()), ledger.linked() | {self._node}
+        present = members & (responsive_peers(ledger) | {self._node})
         # A leader without a quorum cannot evict, and its proposal must not take effect after the others return.
-        is_leader = keys.leader() == self._node and 2 * len(present) > len(members)
+        is_leader = ledger.leader() == self._node and 2 * len(present) > len(members)
         absent = [session for session, node in nodes.items() if node not in present]
         # A refused connection shows that the process is gone, which allows an earlier eviction.
         refusing = [each for each in absent if is_leader and nodes[each] not in linked and is_refused(nodes[each])]
@@ -54,7 +54,7 @@ class OwnerWatch(WatchedThread):
         if not (is_leader and evicted):
             return
         try:
-            keys.command(evict_command(evicted), timeout_s=EVICT_S)
+            ledger.command(evict_command(evicted), timeout_s=EVICT_S)
         except (ConsensusError, TimeoutError):
             return  # the next poll tries again
         for session in sorted(evicted):

@@ -75,7 +75,7 @@ class PartitionKeeper:
     def __init__(
         self,
         node: str,
-        keys: KeyService,
+        ledger: KeyService,
         table: PartitionsTable,
         version: VersionTable,
         scanner: CountingReader,
@@ -84,7 +84,7 @@ class PartitionKeeper:
         is_new_cluster: bool,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._node, self._keys, self._table, self._version = node, keys, table, version
+        self._node, self._ledger, self._table, self._version = node, ledger, table, version
         self._scanner, self._readers, self._is_new_cluster = scanner, (scanner, *others), is_new_cluster
         self._node_grants = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
@@ -95,7 +95,7 @@ class PartitionKeeper:
         self._retry_at = 0.0
         self._wake = threading.Event()
         self._thread = WatchedThread("partitions", self._run, failed)
-        self._owner_watch = OwnerWatch(node, keys, table, failed)
+        self._owner_watch = OwnerWatch(node, ledger, table, failed)
         table.on_change = self._wake.set
 
     def start(self) -> None:
@@ -116,9 +116,9 @@ class PartitionKeeper:
         self._wake.set()
         started = time.monotonic()
         # `state.sessions` lists the sessions that still volunteer or own a number.
-        while self._thread.is_alive() and (self._assigned or self._keys.session in self._table.state.sessions):
+        while self._thread.is_alive() and (self._assigned or self._ledger.session in self._table.state.sessions):
             waited_s = time.monotonic() - started
-            lacks_quorum = self.is_cut_off or not self._has_quorum(self._keys.linked())
+            lacks_quorum = self.is_cut_off or not self._has_quorum(self._ledger.linked())
             if waited_s >= timeout_s or (lacks_quorum and (not self._assigned or waited_s >= LEAVE_WITHOUT_QUORUM_S)):
                 return False
             time.sleep(HANDING_OVER_S)
@@ -137,7 +137,7 @@ class PartitionKeeper:
     @property
     def has_drained(self) -> bool:
         """Whether a drain of this node has finished. The node may keep numbers if all other nodes are drained too."""
-        session, state = self._keys.session, self._table.state
+        session, state = self._ledger.session, self._table.state
         volunteer = state.volunteers.get(session or NOBODY)
         if volunteer is None or not volunteer.is_drained:
             # The table does not list this node as a drained volunteer, so it is done only if it has left altogether.
@@ -161,14 +161,14 @@ class PartitionKeeper:
 
     def _session(self) -> int:
         """Return this node's session, or `NOBODY` if its lease has expired."""
-        session, until = self._keys.lease()
+        session, until = self._ledger.lease()
         return session if time.monotonic() < until else NOBODY
 
     def _may_own(self) -> bool:
-        return self._version.is_switched and not self._is_stopping and self._node in self._keys.members()
+        return self._version.is_switched and not self._is_stopping and self._node in self._ledger.members()
 
     def _has_quorum(self, peers: set[str]) -> bool:
-        members = self._keys.members()
+        members = self._ledger.members()
         return 2 * len({self._node, *peers}.intersection(members)) > len(members)
 
     def _run(self) -> None:
@@ -179,7 +179,7 @@ class PartitionKeeper:
 
     def _step(self, now: float) -> None:
         """Pass the current grants to the readers, and propose the next change to the table if one is needed."""
-        leader, peers = self._keys.leader(), responsive_peers(self._keys)
+        leader, peers = self._ledger.leader(), responsive_peers(self._ledger)
         sees_leader = self._has_quorum(peers) if leader == self._node else leader in peers
         if sees_leader:
             self._leader_seen_at = now
@@ -210,7 +210,7 @@ class PartitionKeeper:
             if node.session in state.volunteers and not expects_more:
                 self._fully_assigned_session = node.session
         elif may_propose:
-            self._proposal = self._keys.command_future(command, timeout_s=COMMAND_TIMEOUT_S)
+            self._proposal = self._ledger.command_future(command, timeout_s=COMMAND_TIMEOUT_S)
             self._proposal.add_done_callback(lambda _: self._wake.set())
 
     def _may_propose(self, now: float) -> bool:

@@ -13,9 +13,9 @@ SILENT_S = 1.5  # peers send their status once per second
 CONNECT_TIMEOUT_S = 0.3
 
 
-def responsive_peers(keys: KeyService) -> set[str]:
+def responsive_peers(ledger: KeyService) -> set[str]:
     """Return the connected peers, without those whose latest status is overdue."""
-    return keys.linked() - {peer for peer, (age_s, _) in keys.peer_status().items() if age_s > SILENT_S}
+    return ledger.linked() - {peer for peer, (age_s, _) in ledger.peer_status().items() if age_s > SILENT_S}
 
 
 def is_refused(address: str) -> bool:

@@ -51,9 +51,9 @@ class Upgrade:
     """Decides when the cluster switches. Its thread ends at the switch, and any thread may call its methods."""
 
     def __init__(
-        self, keys: KeyService, table: VersionTable, may_have_old_nodes: bool, failed: Callable[[BaseException], None]
+        self, ledger: KeyService, table: VersionTable, may_have_old_nodes: bool, failed: Callable[[BaseException], None]
     ) -> None:
-        self._keys, self._table, self._may_have_old_nodes = keys, table, may_have_old_nodes
+        self._ledger, self._table, self._may_have_old_nodes = ledger, table, may_have_old_nodes
         self._thread = WatchedThread("upgrade", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
 
@@ -69,13 +69,13 @@ class Upgrade:
         """Return the addresses of the nodes that hold up the switch: they are old, or absent and possibly old."""
         if self.is_switched:
             return ()
-        raft, protocols = self._keys.statistics(), self._keys.peer_protocols()
+        raft, protocols = self._ledger.statistics(), self._ledger.peer_protocols()
         nodes = set(protocols)  # the connected nodes
         if self._may_have_old_nodes:
             # Add the nodes that should be connected. A voter expects all nodes. A non-voting node expects only the
             # voters (`members`), because non-voting nodes do not connect to each other.
             is_voter = raft.node in raft.members
-            nodes.update(self._keys.nodes() if is_voter else raft.members)
+            nodes.update(self._ledger.nodes() if is_voter else raft.members)
         # Upgraded nodes speak `LINK_PROTOCOL`. A disconnected node's protocol is unknown, so it counts as old.
         return tuple(sorted(node for node in nodes - {raft.node} if protocols.get(node, 0) < LINK_PROTOCOL))
 
@@ -87,8 +87,8 @@ class Upgrade:
             Unavailable: No quorum responded in time.
         """
         with ledger_errors(check_command="quorate status"):
-            self._keys.barrier(timeout_s=timeout_s)  # catch up with the log, so that the leader and voters are known
-        excluded, raft = self.waits_for(), self._keys.statistics()
+            self._ledger.barrier(timeout_s=timeout_s)  # catch up with the log, so that the leader and voters are known
+        excluded, raft = self.waits_for(), self._ledger.statistics()
         upgraded_voters = set(raft.members) - set(excluded)
         if 2 * len(upgraded_voters) <= len(raft.members):
             raise Refused(
@@ -97,7 +97,7 @@ class Upgrade:
         if raft.leader in excluded:  # it would apply a command that it does not know, and its ledger would diverge
             raise Refused(f"the leader, {raft.leader}, has not been upgraded: stop or upgrade it first")
         with ledger_errors(check_command="quorate status"):
-            self._keys.command(switch_command(), timeout_s=timeout_s)
+            self._ledger.command(switch_command(), timeout_s=timeout_s)
         if excluded:
             _log.warning("upgrade_forced who=%s without=%s", who or "unknown", ",".join(excluded))
         return list(excluded)
@@ -105,11 +105,11 @@ class Upgrade:
     def _run(self) -> None:
         """Poll until the cluster has switched. The leader proposes the switch once no node holds it up."""
         while not self.is_switched:
-            raft = self._keys.statistics()
+            raft = self._ledger.statistics()
             # A leader that is `ready` has applied the whole Raft log, so it knows every non-voting node.
             if raft.is_leader and raft.ready and not self.waits_for():
                 try:
-                    self._keys.command(switch_command(), timeout_s=SWITCH_TIMEOUT_S)
+                    self._ledger.command(switch_command(), timeout_s=SWITCH_TIMEOUT_S)
                     _log.info("cluster_switched version=%d: older nodes are refused", self._table.cluster_version)
                 except ConsensusError as error:
                     _log.info("cluster_not_switched why=%s", error)

@@ -19,26 +19,26 @@ _log = logging.getLogger(__name__)
 class VoteKeeper:
     """Replaces a voter that has been absent for `after_s` seconds. 0 disables this."""
 
-    def __init__(self, keys: KeyService, after_s: float) -> None:
-        self._keys, self._after_s, self._votes = keys, after_s, VoterReplacement(after_s)
+    def __init__(self, ledger: KeyService, after_s: float) -> None:
+        self._ledger, self._after_s, self._votes = ledger, after_s, VoterReplacement(after_s)
 
     def update(self) -> None:
         """Make the next membership change, if one is due. Call this about once a second."""
         if not self._after_s:
             return
-        if not self._keys.statistics().is_leader:
+        if not self._ledger.statistics().is_leader:
             self._votes = VoterReplacement(self._after_s)
             return
-        members = self._keys.members()
-        others = set(self._keys.nodes()) - set(members)
-        change = self._votes.next(members, self._keys.away(), others, time.monotonic())
+        members = self._ledger.members()
+        others = set(self._ledger.nodes()) - set(members)
+        change = self._votes.next(members, self._ledger.away(), others, time.monotonic())
         if change is None:
             return
         try:
             if change.add:
-                self._keys.add_member(change.add, timeout_s=CHANGE_S)
+                self._ledger.add_member(change.add, timeout_s=CHANGE_S)
             else:
-                self._keys.remove_member(change.remove, timeout_s=CHANGE_S)
+                self._ledger.remove_member(change.remove, timeout_s=CHANGE_S)
         except ConsensusError as error:
             _log.info("vote_not_moved add=%s remove=%s why=%s", change.add, change.remove, error)
         else:

@@ -37,8 +37,8 @@ _log = logging.getLogger(__name__)
 class Cancels:
     """Implements the cancel call. Thread-safe. `name` is this node's name."""
 
-    def __init__(self, name: str, keys: KeyService, table: CancelsTable, history: TaskHistory) -> None:
-        self._name, self._ledger, self._table, self._history = name, keys, table, history
+    def __init__(self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory) -> None:
+        self._name, self._ledger, self._table, self._history = name, ledger, table, history
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Cancel tasks, and return the result for each. Raises `Unavailable`.

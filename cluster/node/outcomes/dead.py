@@ -31,7 +31,7 @@ from quorate.cluster.engine.outcomes.dead_search import (
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.outcomes.result_reader import ResultReader
-from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, ToStore, store_bound
+from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, ToStore, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
@@ -69,13 +69,13 @@ class DeadTasks:
         self,
         kafka: KafkaAccess | str,
         prefix: str,
-        keys: KeyService,
+        ledger: KeyService,
         results: ResultReader,
         submits: Submits,
         producer: TaskProducer,
     ) -> None:
         self._kafka, self._topic = kafka, dead_topic(prefix)
-        self._ledger, self._results, self._submits, self._producer = keys, results, submits, producer
+        self._ledger, self._results, self._submits, self._producer = ledger, results, submits, producer
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
@@ -192,8 +192,8 @@ class DeadTasks:
             else:
                 retries.append((one, *topic_and_record))
         until_ms = int((time.time() + RETRY_BINDING_TTL_S) * 1000)
-        new_keys = self._submits.draw(len(retries), max(0.1, deadline - time.monotonic()))
-        stored = store_bound(
+        new_keys = self._submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
+        stored = bind_and_store(
             self._ledger,
             self._producer,
             [
@@ -224,7 +224,7 @@ class DeadTasks:
         envelope = one.envelope
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
-        envelope = replace(envelope, handler=self._submits.new_name(envelope.handler))
+        envelope = replace(envelope, handler=self._submits.resolve_rename(envelope.handler))
         try:
             prepared = self._submits.prepare_retry(
                 retry_of_dead(envelope, one.view.key, int(time.time() * 1000)), one.priority

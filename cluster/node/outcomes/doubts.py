@@ -40,14 +40,14 @@ class Doubts:
     """Implements the API calls for tasks in doubt. Thread-safe.
 
     Args:
-        keys: This node's access to the ledger. In the methods, a parameter named `keys` is a list of task IDs instead.
+        ledger: This node's access to the ledger.
         stored: Searches Kafka for the record of a task.
         in_memory: Returns the decoded record (`Envelope`) of a task that is in flight on this node, or None. It is
             tried first, because it avoids the search.
     """
 
-    def __init__(self, keys: KeyService, stored: StoredTasks, in_memory: Callable[[int], Envelope | None]) -> None:
-        self._keys, self._stored, self._in_memory = keys, stored, in_memory
+    def __init__(self, ledger: KeyService, stored: StoredTasks, in_memory: Callable[[int], Envelope | None]) -> None:
+        self._ledger, self._stored, self._in_memory = ledger, stored, in_memory
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
         self._logged_in_doubt = 0  # the number in doubt at the last call of `watch`
@@ -64,7 +64,7 @@ class Doubts:
         """
         deadline = time.monotonic() + timeout_s
         self._await_ledger(min(BARRIER_S, timeout_s / 2))
-        doubts = self._keys.in_doubt()
+        doubts = self._ledger.in_doubt()
         wanted = sorted(key for key in (set(keys) & doubts.keys() if keys else doubts) if key > after)
         views = self._views(wanted[:PAGE_DOUBTS_MAX], doubts)
         if with_tasks and views:
@@ -77,7 +77,7 @@ class Doubts:
         if decision not in DECISIONS:
             raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
         try:
-            decided = set(self._keys.resolve(sorted(set(keys)), DECISIONS[decision], timeout_s=timeout_s))
+            decided = set(self._ledger.resolve(sorted(set(keys)), DECISIONS[decision], timeout_s=timeout_s))
         except NoQuorum as error:
             raise Unavailable(f"nothing was resolved: {error}") from error
         except RefusedByLedger as error:
@@ -102,7 +102,7 @@ class Doubts:
 
     def watch(self) -> None:
         """Log when the number of tasks in doubt rises or reaches zero. One thread calls this periodically."""
-        count = self._keys.statistics().in_doubt_count
+        count = self._ledger.statistics().in_doubt_count
         if count > self._logged_in_doubt:
             _log.error(
                 "keys_in_doubt count=%d: it is unknown whether these tasks took effect; see `quorate doubt list`", count
@@ -115,7 +115,7 @@ class Doubts:
     def overtaken(self, *, timeout_s: float) -> OvertakenPage:
         """List the overtaken runs, newest first."""
         self._await_ledger(min(BARRIER_S, timeout_s / 2))
-        nodes = {session.number: session.node for session in self._keys.sessions()}
+        nodes = {session.number: session.node for session in self._ledger.sessions()}
         views = [
             OvertakenView(
                 key=one.key,
@@ -126,18 +126,18 @@ class Doubts:
                 by_node=nodes.get(one.by_session, ""),
                 by_attempt=one.by_attempt,
                 at_ms=one.at_ms,
-                outcome=self._keys.outcome(one.key) or "",
+                outcome=self._ledger.outcome(one.key) or "",
             )
-            for one in reversed(self._keys.double_effects())
+            for one in reversed(self._ledger.double_effects())
         ]
-        return OvertakenPage(overtaken=tuple(views), total=self._keys.statistics().double_effect_count)
+        return OvertakenPage(overtaken=tuple(views), total=self._ledger.statistics().double_effect_count)
 
     def _watch_overtaken(self) -> None:
         """Log the overtaken runs that were recorded since the last call."""
-        count = self._keys.statistics().double_effect_count
+        count = self._ledger.statistics().double_effect_count
         if count > self._logged_overtaken:
             new_count = count - self._logged_overtaken
-            newest = self._keys.double_effects()[-new_count:][-LOGGED_KEYS_MAX:]
+            newest = self._ledger.double_effects()[-new_count:][-LOGGED_KEYS_MAX:]
             _log.warning(
                 "possible_double_effects count=%d newest=%s: these tasks finished after another session had taken them over; "
                 "see `quorate doubt overtaken`",
@@ -148,7 +148,7 @@ class Doubts:
 
     def _why_not(self, key: int, decision: str) -> str:
         """Return the error for a key that was not in doubt, or "" if its state already matches the decision."""
-        outcome, claim = self._keys.outcome(key), self._keys.claim_of(key)
+        outcome, claim = self._ledger.outcome(key), self._ledger.claim_of(key)
         if outcome is not None:
             matches = decision == "executed" and outcome is Outcome.DONE
             return "" if matches else f"key {key} is not in doubt: the task has finished as {outcome}"
@@ -161,15 +161,15 @@ class Doubts:
     def _await_ledger(self, timeout_s: float) -> None:
         """Catch up with the ledger. Without a quorum, continue with the local replica."""
         try:
-            self._keys.barrier(timeout_s=timeout_s)
+            self._ledger.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             _log.debug("doubts_without_barrier why=%s", error)
 
     def _views(self, keys: Sequence[int], doubts: dict[int, Doubt]) -> list[DoubtView]:
-        sessions = {session.number: session for session in self._keys.sessions()}
+        sessions = {session.number: session for session in self._ledger.sessions()}
         views = []
         for key in keys:
-            claim = self._keys.claim_of(key)
+            claim = self._ledger.claim_of(key)
             if claim is None:
                 continue  # resolved since
             session = sessions.get(claim.session)

@@ -67,7 +67,7 @@ class Explanations:
     def __init__(
         self,
         name: str,
-        keys: KeyService,
+        ledger: KeyService,
         executor: Executor,
         flow: FlowThread,
         tasks: NodeTasks,
@@ -81,7 +81,7 @@ class Explanations:
         limits: Callable[[], LimitsState],
         lane_for: Callable[[str, str], Lane],
     ) -> None:
-        self._name, self._keys, self._executor, self._flow = name, keys, executor, flow
+        self._name, self._ledger, self._executor, self._flow = name, ledger, executor, flow
         self._tasks, self._delays, self._stored, self._history = tasks, delays, stored, history
         self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
         self._orders = orders
@@ -96,7 +96,9 @@ class Explanations:
             )
         deadline = time.monotonic() + timeout_s
         [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
-        facts = TaskFacts(status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._keys.leader() is not None)
+        facts = TaskFacts(
+            status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._ledger.leader() is not None
+        )
         facts = self._with_record(facts, deadline)
         runs = self._runs(key, facts.submitted_ms, deadline)
         if runs and not facts.handler:
@@ -183,7 +185,7 @@ class Explanations:
             backlog=self._submits.backlog(lane),
             tenant_limit=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
             # The task is not in the executor, so this describes only the state of its handler.
-            handler_here=self._executor.place(facts.status.key, handler, envelope.kind) if is_here else None,
+            local_handler_load=self._executor.place(facts.status.key, handler, envelope.kind) if is_here else None,
             dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
 
@@ -193,7 +195,7 @@ class Explanations:
         Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
         """
         # The table negates a task's key until its record is confirmed to be in Kafka. Such tasks count here too.
-        unfinished = [abs(key) for key in self._orders.keys_of(order).unfinished(self._keys.executed)]
+        unfinished = [abs(key) for key in self._orders.keys_of(order).unfinished(self._ledger.executed)]
         if facts.status.key not in unfinished[1:]:
             return facts
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))
@@ -204,10 +206,10 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
-        if (local := facts.in_executor or facts.handler_here) is not None and local.lane is not None:
+        if (local := facts.in_executor or facts.local_handler_load) is not None and local.lane is not None:
             lane = local.lane  # more current than `lane_for`, which learns only from finished runs
         # A task is *in doubt* if it is unknown whether an attempt took effect, and an operator must decide.
-        doubt = self._keys.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
+        doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         # Keyed by "total:HANDLER" for concurrency, and by "rate:HANDLER" for rate limits.
         cluster_limits = totals_of(limits)
         return replace(

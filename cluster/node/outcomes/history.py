@@ -1,7 +1,7 @@
 """Stores finished runs in the history topic once a second, and searches that topic.
 
-The history is in Kafka, so any node can answer for the whole cluster. `RunNotes` buffers the finished runs, and leaves
-out some successful ones under load. They are written in *blocks*, one Kafka record each, to a single partition.
+The history is in Kafka, so any node can answer for the whole cluster. `HistoryBuffer` buffers the finished runs, and
+leaves out some successful ones under load. They are written in *blocks*, one Kafka record each, to a single partition.
 
 A search goes backward from the newest block. It stops when the page is full, or after a few seconds, and returns a
 cursor for the next page. A cursor is "OFFSET:ROWS": the block at which to continue, and how many of its runs are still
@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, validate_filter
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
-from quorate.cluster.node.flow.run_notes import RunNotes
+from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.history_block import encode_blocks
 from quorate.cluster.values.log.topics import history_topic
@@ -39,12 +39,13 @@ class TaskHistory:
         kafka: KafkaAccess | str,
         prefix: str,
         producer: TaskProducer,
-        notes: RunNotes,
+        history_buffer: HistoryBuffer,
         *,
         node: str,
         is_kept: bool,
     ) -> None:
-        self._kafka, self._topic, self._producer, self._notes = kafka, history_topic(prefix), producer, notes
+        self._kafka, self._topic, self._producer = kafka, history_topic(prefix), producer
+        self._history_buffer = history_buffer
         self._node, self._is_enabled = node, is_kept
         self._store_lock = threading.Lock()
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
@@ -52,7 +53,7 @@ class TaskHistory:
     def store(self) -> None:
         """Send the runs that have ended since the last call to Kafka."""
         with self._store_lock:
-            runs, left_out = self._notes.take()
+            runs, left_out = self._history_buffer.take()
             self.counters["history_runs"] += len(runs)
             self.counters["history_left_out"] += left_out
         for block in encode_blocks(self._node, runs, left_out):
@@ -63,7 +64,7 @@ class TaskHistory:
 
         If the Raft state is lost, it is rebuilt from Kafka, where the history is the only trace of a cancellation.
         """
-        self._notes.cancelled(keys)
+        self._history_buffer.record_cancelled(keys)
         self.store()
 
     def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:

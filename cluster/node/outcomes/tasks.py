@@ -42,14 +42,13 @@ STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, 
 class NodeTasks:
     """Answers queries about tasks. Setting `is_stopping` makes `wait` return early.
 
-    The constructor's `keys` is the ledger, whereas the `keys` of the query methods are task keys. `loss` returns what
-    is known about an earlier ledger that was lost, if there was one.
+    `loss` returns what is known about an earlier ledger that was lost, if there was one.
     """
 
     def __init__(
         self,
         name: str,
-        keys: KeyService,
+        ledger: KeyService,
         flow: FlowThread,
         results: ResultReader,
         reports: TaskReports,
@@ -58,14 +57,14 @@ class NodeTasks:
         is_stopping: threading.Event,
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
-        self._name, self._keys, self._flow = name, keys, flow
+        self._name, self._ledger, self._flow = name, ledger, flow
         self._results, self._reports, self._is_stopping = results, reports, is_stopping
         self._delays, self._loss = delays, loss
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         """Return each key's status. Results that are not in memory are read from Kafka together."""
         deadline = time.monotonic() + timeout_s
-        cache = _RequestCache(self._keys, self._name)
+        cache = _RequestCache(self._ledger, self._name)
         statuses = [self._status(key, cache, with_result, timeout_s) for key in keys]
         if cache.spans:
             fetched = self._results.fetch(cache.spans, max(0.1, deadline - time.monotonic()))
@@ -92,7 +91,7 @@ class NodeTasks:
         return statuses
 
     def _status(self, key: int, cache: _RequestCache, with_result: bool, timeout_s: float) -> TaskStatus:
-        outcome = self._keys.outcome(key)
+        outcome = self._ledger.outcome(key)
         if outcome is None:
             return self._unfinished_status(key, cache)
         match STATES.get(outcome, TaskState.DEAD):
@@ -130,8 +129,8 @@ class NodeTasks:
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
-        ended, open_keys = self._keys.tally(keys)
-        cache, claims = _RequestCache(self._keys, self._name), self._keys.claims_among(open_keys)
+        ended, open_keys = self._ledger.tally(keys)
+        cache, claims = _RequestCache(self._ledger, self._name), self._ledger.claims_among(open_keys)
         in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
         unclaimed = in_flight.intersection(open_keys) - {claim.key for claim in claims}
         states = Counter(self._state(claim, cache) for claim in claims)
@@ -162,7 +161,7 @@ class NodeTasks:
         open_keys = list(keys)
         self._flow.note_waiter()
         while True:
-            done = self._keys.executed(open_keys)
+            done = self._ledger.executed(open_keys)
             open_keys = [key for key, is_done in zip(open_keys, done, strict=True) if not is_done]
             if not open_keys or time.monotonic() >= deadline or self._is_stopping.is_set():
                 return open_keys
@@ -175,7 +174,7 @@ class NodeTasks:
 
     def _unfinished_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         status = self._unclaimed_status(key, cache)
-        claim = self._keys.claim_of(key)
+        claim = self._ledger.claim_of(key)
         if claim is None:
             return status
         node, is_open = cache.session_names(claim.session)
@@ -193,28 +192,28 @@ class NodeTasks:
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
         if (loss := self._loss()) is not None and loss.had_ended(key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
-        is_unknown = key >= self._keys.high_water()  # the key was never issued
+        is_unknown = key >= self._ledger.high_water()  # the key was never issued
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 
 class _RequestCache:
     """Caches the lookups of one call, each made only if a key needs it."""
 
-    def __init__(self, keys: KeyService, own_name: str) -> None:
-        self._keys = keys
-        self.session_names = SessionNames(keys, own_name)
+    def __init__(self, ledger: KeyService, own_name: str) -> None:
+        self._ledger = ledger
+        self.session_names = SessionNames(ledger, own_name)
         self.has_read_results: bool | None = None
         self.spans: dict[int, Sequence[Span]] = {}
 
     @cached_property
     def doubt_reasons(self) -> dict[int, str]:
-        return {key: doubt.why for key, doubt in self._keys.in_doubt().items()}
+        return {key: doubt.why for key, doubt in self._ledger.in_doubt().items()}
 
     @cached_property
     def on_other_nodes(self) -> dict[int, tuple[str, ProgressView | None]]:
         """The node and progress of each key that another node has recently reported as in flight."""
         found: dict[int, tuple[str, ProgressView | None]] = {}
-        for age_s, status in self._keys.peer_status().values():
+        for age_s, status in self._ledger.peer_status().values():
             if age_s < STATUS_EXPIRES_S:
                 news = decode_news(status)
                 found |= dict.fromkeys(news.in_flight, (news.name, None))

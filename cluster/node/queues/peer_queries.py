@@ -31,9 +31,13 @@ class PeerQueries:
     """
 
     def __init__(
-        self, address: str, keys: KeyService, answer: Callable[[Query], Reply], failed: Callable[[BaseException], None]
+        self,
+        address: str,
+        ledger: KeyService,
+        answer: Callable[[Query], Reply],
+        failed: Callable[[BaseException], None],
     ) -> None:
-        self._address, self._keys, self._answer = address, keys, answer
+        self._address, self._ledger, self._answer = address, ledger, answer
         self._queries: queue.SimpleQueue[tuple[str, int, Query]] = queue.SimpleQueue()
         self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open query
         self._thread = OnDemandThread("queue-queries", self._answer_all, failed)
@@ -41,7 +45,7 @@ class PeerQueries:
 
     def start(self) -> None:
         """Start receiving. Messages about anything else still go to the receiver that was set before."""
-        previous_receiver = self._keys.on_message
+        previous_receiver = self._ledger.on_message
 
         def receive(peer: str, data: bytes) -> None:
             if data.startswith(MAGIC):
@@ -49,16 +53,16 @@ class PeerQueries:
             elif previous_receiver is not None:
                 previous_receiver(peer, data)
 
-        self._keys.on_message = receive
+        self._ledger.on_message = receive
 
     def ask(self, query: Query, timeout_s: float) -> dict[str, Reply]:
         """Return the replies by peer address, including this node's. Nodes that do not reply in time are omitted."""
         deadline = time.monotonic() + min(timeout_s, REPLY_WAIT_S_MAX)
-        number, peers = secrets.randbits(60), self._keys.linked() - {self._address}
+        number, peers = secrets.randbits(60), self._ledger.linked() - {self._address}
         inbox = self._replies[number] = queue.SimpleQueue()
         try:
             for peer in peers:
-                self._keys.send(peer, encode_message(number, query))
+                self._ledger.send(peer, encode_message(number, query))
             replies = {self._address: self._answer(query)}
             with contextlib.suppress(queue.Empty):
                 while not peers <= replies.keys():
@@ -81,4 +85,4 @@ class PeerQueries:
         while not (self._queries.empty() or self._thread.stopping.is_set()):
             peer, number, query = self._queries.get()
             with contextlib.suppress(ExecutorError, ConsensusError, TimeoutError):  # the node is stopping or overloaded
-                self._keys.send(peer, encode_message(number, self._answer(query)))
+                self._ledger.send(peer, encode_message(number, self._answer(query)))

@@ -29,8 +29,8 @@ READ_BYTES_MAX = 4 * PAGE_BYTES_MAX
 class WaitingTasks:
     """Reads waiting tasks for listings. Thread-safe, because no state is kept between requests."""
 
-    def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService) -> None:
-        self._kafka, self._prefix, self._keys = kafka, prefix, keys
+    def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService) -> None:
+        self._kafka, self._prefix, self._ledger = kafka, prefix, ledger
 
     def read(
         self, query: Query, parts: Sequence[PartitionOffsets], running: Container[int], timeout_s: float
@@ -60,8 +60,8 @@ class WaitingTasks:
             envelope = decode_envelope(value)
         except RecordError:
             return None
-        claim = self._keys.claim_of(key)  # first, because a claim disappears when its key is executed
-        if key in running or self._keys.outcome(key) is not None:
+        claim = self._ledger.claim_of(key)  # first, because a claim disappears when its key is executed
+        if key in running or self._ledger.outcome(key) is not None:
             return None
         if claim is not None:
             # `after` is the last failed attempt. A record from before that failure has been replaced by a retry.

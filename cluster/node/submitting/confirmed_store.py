@@ -2,9 +2,8 @@
 
 These are the tasks with a *unique value* (an idempotency key), and those with an *order key*. Tasks that share an order
 key run one at a time, and the ledger's list of them is called an *order*. A plain *key* is a task's integer ID.
-The parameter `keys` is always the ledger's client, a `KeyService`.
 
-No transaction covers both Kafka and the ledger, so `store_bound` takes three steps:
+No transaction covers both Kafka and the ledger, so `bind_and_store` takes three steps:
 
 1. In the ledger, *bind* the unique value to the task's key, and append the key to its order. The first key that is
    bound to a value wins.
@@ -77,8 +76,8 @@ class Stored(NamedTuple):
     is_full: bool = False
 
 
-def store_bound(
-    keys: KeyService, producer: TaskProducer, tasks: Sequence[ToStore], *, timeout_s: float
+def bind_and_store(
+    ledger: KeyService, producer: TaskProducer, tasks: Sequence[ToStore], *, timeout_s: float
 ) -> list[Stored]:
     """Enter records in the ledger, store and confirm them, and return their results in order.
 
@@ -87,8 +86,8 @@ def store_bound(
     deadline = time.monotonic() + timeout_s
 
     # Step 1: bind the values and append to the orders. A task stays in `pending` until one of its steps fails.
-    results, pending = _bind(keys, tasks, deadline)
-    failed = _change_orders(keys, append, _order_pairs(pending), deadline)
+    results, pending = _bind(ledger, tasks, deadline)
+    failed = _change_orders(ledger, append, _order_pairs(pending), deadline)
     pending = {key: task for key, task in pending.items() if key not in failed}
 
     # Step 2: write the records to Kafka.
@@ -100,22 +99,22 @@ def store_bound(
             del pending[key]
 
     # Step 3: confirm. Orders come first, because a submit that finds its value confirmed does nothing more.
-    failed |= _change_orders(keys, confirm, _order_pairs(pending), deadline)
+    failed |= _change_orders(ledger, confirm, _order_pairs(pending), deadline)
     to_confirm = [(task.value, key) for key, task in pending.items() if task.value and key not in failed]
-    _await_all([keys.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in to_confirm], deadline)
+    _await_all([ledger.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in to_confirm], deadline)
 
     # A task whose value was bound may still have failed later. That failure replaces its result.
     return [result if result.error is not None else failed.get(result.key, result) for result in results]
 
 
-def _bind(keys: KeyService, tasks: Sequence[ToStore], deadline: float) -> tuple[list[Stored], dict[int, ToStore]]:
+def _bind(ledger: KeyService, tasks: Sequence[ToStore], deadline: float) -> tuple[list[Stored], dict[int, ToStore]]:
     """Bind the tasks' unique values. Return a provisional result per task, and the tasks to write to Kafka by key.
 
     If several of the tasks have the same value, only one is written.
     """
     timeout_s = max(0.0, deadline - time.monotonic())
     futures = {
-        index: keys.bind_future(task.value, task.key, task.until_ms, timeout_s=timeout_s)
+        index: ledger.bind_future(task.value, task.key, task.until_ms, timeout_s=timeout_s)
         for index, task in enumerate(tasks)
         if task.value
     }
@@ -150,7 +149,7 @@ def _order_pairs(records: Mapping[int, ToStore]) -> list[Pair]:
 
 
 def _change_orders(
-    keys: KeyService, command: Callable[[Sequence[Pair]], list[Any]], pairs: Sequence[Pair], deadline: float
+    ledger: KeyService, command: Callable[[Sequence[Pair]], list[Any]], pairs: Sequence[Pair], deadline: float
 ) -> dict[int, Stored]:
     """Append or confirm (order, key) pairs in the ledger, in batches, and return the failures by key.
 
@@ -161,7 +160,7 @@ def _change_orders(
         timeout_s = max(0.1, deadline - time.monotonic())
         try:
             batch_command = command(pairs[first : first + PAIRS_MAX])
-            refused = keys.command(batch_command, timeout_s=timeout_s)
+            refused = ledger.command(batch_command, timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             remaining = (key for _, key in pairs[first:])
             return failed | {

@@ -22,14 +22,14 @@ BLOCK_KEYS_MAX = 65_536
 class KeyBlocks:
     """Issues task keys. Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys."""
 
-    def __init__(self, keys: KeyService) -> None:
-        self._keys = keys
+    def __init__(self, ledger: KeyService) -> None:
+        self._ledger = ledger
         self._lock = threading.Lock()
         self._free: deque[range] = deque()
         self._prefetch: Future[range] | None = None
         self._block_size = BLOCK_KEYS_MIN
 
-    def draw(self, count: int, *, timeout_s: float) -> list[int]:
+    def issue_keys(self, count: int, *, timeout_s: float) -> list[int]:
         """Return `count` new keys. Raises `ConsensusError` or `TimeoutError` if no block is reserved in time."""
         drawn: list[int] = []
         deadline = time.monotonic() + timeout_s
@@ -45,7 +45,7 @@ class KeyBlocks:
                 if taken < len(block):
                     self._free.appendleft(block[taken:])
             if self._prefetch is None and sum(map(len, self._free)) < self._block_size // 2:
-                self._prefetch = self._keys.reserve_future(self._block_size)
+                self._prefetch = self._ledger.reserve_future(self._block_size)
         finally:
             self._lock.release()
         return drawn
@@ -62,4 +62,4 @@ class KeyBlocks:
                 pass  # that block's keys may be skipped, but they are never reused
             timeout_s = max(0.0, deadline - time.monotonic())
         self._block_size = min(max(self._block_size, wanted), BLOCK_KEYS_MAX)
-        self._free.append(self._keys.reserve(max(self._block_size, wanted), timeout_s=timeout_s))
+        self._free.append(self._ledger.reserve(max(self._block_size, wanted), timeout_s=timeout_s))

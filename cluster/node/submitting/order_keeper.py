@@ -18,15 +18,15 @@ from quorate.consensus import KeyService
 class OrderKeeper:
     """Drives `OrderUpkeep`, which starts afresh in each Raft term."""
 
-    def __init__(self, keys: KeyService, table: OrderTable) -> None:
-        self._keys, self._table = keys, table
-        self._term, self._upkeep = 0, OrderUpkeep(table, keys.executed)
+    def __init__(self, ledger: KeyService, table: OrderTable) -> None:
+        self._ledger, self._table = ledger, table
+        self._term, self._upkeep = 0, OrderUpkeep(table, ledger.executed)
 
     def propose(self) -> None:
         """Propose the commands that are due. Call this about once a second; a lost command is proposed again."""
-        if self._table.is_unused or not (raft := self._keys.statistics()).is_leader:
+        if self._table.is_unused or not (raft := self._ledger.statistics()).is_leader:
             return
         if raft.term != self._term:
-            self._term, self._upkeep = raft.term, OrderUpkeep(self._table, self._keys.executed)
+            self._term, self._upkeep = raft.term, OrderUpkeep(self._table, self._ledger.executed)
         for command in self._upkeep.poll(time.monotonic()):
-            self._keys.command_future(command)
+            self._ledger.command_future(command)

@@ -34,7 +34,7 @@ from quorate.cluster.engine.members.call_check import call_refusal, module_misma
 from quorate.cluster.engine.members.handler_directory import HandlerDirectory
 from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.submitting.confirmed_store import UNIQUE_VALUE, ToStore, store_bound
+from quorate.cluster.node.submitting.confirmed_store import UNIQUE_VALUE, ToStore, bind_and_store
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
@@ -93,7 +93,7 @@ class Submits:
 
     Args:
         prefix: The prefix of the cluster's topic names.
-        keys: This node's access to the ledger.
+        ledger: This node's access to the ledger.
         producer: The producer for large calls, which batches records.
         prompt_producer: The producer for small calls, which sends without lingering.
         durable_producer: A producer that waits for all replicas.
@@ -110,7 +110,7 @@ class Submits:
     def __init__(
         self,
         prefix: str,
-        keys: KeyService,
+        ledger: KeyService,
         producer: TaskProducer,
         prompt_producer: TaskProducer,
         durable_producer: TaskProducer,
@@ -125,9 +125,9 @@ class Submits:
         may_issue_keys: Callable[[float], bool] = lambda _timeout_s: True,
         absent: Callable[[], Collection[str]] = tuple,
     ) -> None:
-        self._prefix, self._keys = prefix, keys
+        self._prefix, self._ledger = prefix, ledger
         self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
-        self._blocks, self._may_issue_keys, self._absent_handlers = KeyBlocks(keys), may_issue_keys, absent
+        self._blocks, self._may_issue_keys, self._absent_handlers = KeyBlocks(ledger), may_issue_keys, absent
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._lock = threading.Lock()
@@ -162,7 +162,7 @@ class Submits:
         # One entry per task: its refusal, or None until it has a result.
         answers = [self._refusal(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
-        new_keys = iter(self._draw(keys_needed, max(0.0, deadline - time.monotonic())))
+        new_keys = iter(self._issue_keys(keys_needed, max(0.0, deadline - time.monotonic())))
         now = time.time() * 1000
         # Most tasks are written directly: `records` has their topic, key and value, and `indexes` their positions in
         # `tasks`. Those with `unique` or `order_key` are collected in `ledger_tasks` instead, by position.
@@ -237,7 +237,7 @@ class Submits:
         if not 1 <= count <= RESERVE_KEYS_MAX:
             raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {RESERVE_KEYS_MAX}")
         try:
-            return self._keys.reserve(count, timeout_s=self._await_key_permission(timeout_s))
+            return self._ledger.reserve(count, timeout_s=self._await_key_permission(timeout_s))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"cannot reserve keys: {error}") from error
 
@@ -255,7 +255,7 @@ class Submits:
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
         """Validate a task that a schedule will submit later, ignoring the current load. Raises `Refused`."""
-        handler = self.new_name(handler)
+        handler = self.resolve_rename(handler)
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, ())
         if refused is not None:
             raise Refused(refused.error or refused.code)
@@ -275,9 +275,9 @@ class Submits:
         except RecordError as error:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
-    def draw(self, count: int, timeout_s: float) -> list[int]:
+    def issue_keys(self, count: int, timeout_s: float) -> list[int]:
         """Return `count` new keys from the blocks that this node reserves for itself. Raises `Unavailable`."""
-        return self._draw(count, timeout_s)
+        return self._issue_keys(count, timeout_s)
 
     def _record(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
         """Encode a task, and return its topic, its record and its due time. Raises `RecordError`.
@@ -306,7 +306,7 @@ class Submits:
         self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
     ) -> None:
         """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
-        stored = store_bound(self._keys, self._durable_producer, list(records.values()), timeout_s=timeout_s)
+        stored = bind_and_store(self._ledger, self._durable_producer, list(records.values()), timeout_s=timeout_s)
         for (index, request), result in zip(records.items(), stored, strict=True):
             if result.is_full:
                 answers[index] = Submitted(
@@ -382,7 +382,7 @@ class Submits:
             return tasks_topic(self._prefix), header_of(queue)
         return lane_topic(self._prefix, queue.lane, queue.priority), b""
 
-    def new_name(self, handler: str) -> str:
+    def resolve_rename(self, handler: str) -> str:
         """Return the handler's new name if it was renamed and no node has the old one, and else its own name."""
         rename = self._rules().new_name(handler, lambda name: name in self._handlers or self._directory().has(name))
         return handler if rename is None else rename.new
@@ -390,7 +390,7 @@ class Submits:
     def _renamed(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
         if not self._rules().renames:
             return tasks
-        names = {name: self.new_name(name) for name in {task.handler for task in tasks}}
+        names = {name: self.resolve_rename(name) for name in {task.handler for task in tasks}}
         return [
             task if names[task.handler] == task.handler else replace(task, handler=names[task.handler], module="")
             for task in tasks
@@ -420,22 +420,22 @@ class Submits:
             error = "order_key is not available until all nodes are upgraded to version 0.3"
             return Submitted(key=task.key, error=error, code="invalid")
         refused = refuse_options(task, time.time() * 1000)
-        return refused or refuse_key(task.key, self._keys.high_water(), is_behind=is_behind)
+        return refused or refuse_key(task.key, self._ledger.high_water(), is_behind=is_behind)
 
     def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
         """Return whether this node's replica of the ledger may be too old to validate the keys that the client chose.
 
         If a key looks as if it was never issued, the replica first tries to catch up with the leader (a barrier).
         """
-        if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._keys.high_water():
+        if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._ledger.high_water():
             return False
         try:
-            self._keys.barrier(timeout_s=min(BARRIER_S, timeout_s))
+            self._ledger.barrier(timeout_s=min(BARRIER_S, timeout_s))
         except (ConsensusError, TimeoutError):
             return True
         return False
 
-    def _draw(self, count: int, timeout_s: float) -> list[int]:
+    def _issue_keys(self, count: int, timeout_s: float) -> list[int]:
         if count == 0:
             return []
         deadline = time.monotonic() + timeout_s
@@ -444,7 +444,7 @@ class Submits:
                 "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
             )
         try:
-            return self._blocks.draw(count, timeout_s=max(0.0, deadline - time.monotonic()))
+            return self._blocks.issue_keys(count, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
 

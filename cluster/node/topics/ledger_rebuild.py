@@ -53,8 +53,8 @@ class LedgerRebuild:
     Its methods raise `Unavailable`, `ConsensusError` or `TimeoutError`, after which the caller starts again.
     """
 
-    def __init__(self, kafka: KafkaAccess | str, prefix: str, keys: KeyService, orders: OrderTable) -> None:
-        self._kafka, self._prefix, self._keys, self._orders = kafka, prefix, keys, orders
+    def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService, orders: OrderTable) -> None:
+        self._kafka, self._prefix, self._ledger, self._orders = kafka, prefix, ledger, orders
 
     def newest_key(self) -> int:
         """Return the highest key that Kafka knows of, or 0. This reads all topics."""
@@ -72,8 +72,8 @@ class LedgerRebuild:
         """
         # Reserve every key that Kafka has seen, so that none is issued again.
         first_new_key = self.newest_key() + 1
-        while (unreserved := first_new_key - self._keys.high_water()) > 0:
-            self._keys.reserve(min(KEYS_PER_RESERVE, unreserved))
+        while (unreserved := first_new_key - self._ledger.high_water()) > 0:
+            self._ledger.reserve(min(KEYS_PER_RESERVE, unreserved))
 
         # The ledger's order table has lists of tasks that must run one after another. In a restored ledger, the lists
         # include tasks that have finished since, which would hold back their successors forever. Remove those tasks.
@@ -82,13 +82,13 @@ class LedgerRebuild:
         queued = self._queued()
         finished = ((order, key) for order, key in listed if key not in queued)
         while pairs := list(islice(finished, PAIRS_MAX)):
-            self._keys.command(remove(pairs))
+            self._ledger.command(remove(pairs))
 
         keys_by_outcome = self._read_outcomes(queued, unique_since_ms)
         for outcome, keys in keys_by_outcome.items():
             reserved_keys = (key for key in keys if 0 < key < first_new_key)
             while batch := list(islice(reserved_keys, KEYS_PER_MARK)):
-                self._keys.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
+                self._ledger.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
             queued -= keys
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in keys_by_outcome.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))

@@ -13,12 +13,12 @@ from pathlib import Path
 from quorate.cluster.engine.members.takeover import takeover_refusal
 from quorate.cluster.engine.tables.all_tables import new_tables
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
-from quorate.cluster.node.topics.topics_owner import IDENTITY, has_issued_keys, host_of
+from quorate.cluster.node.topics.topics_owner import IDENTITY, has_issued_keys, host_if_loopback
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import ConsensusError, StoredLedger
 
 
-def why_refused(settings: NodeSettings) -> str:
+def ownership_error(settings: NodeSettings) -> str:
     """Return the error that the node would exit with, or "" if none is certain. Raises `Unavailable`."""
     topic = TopicOwner(settings.kafka_access, settings.prefix)
     owner, ledger = topic.read(create=False), _stored_ledger(settings.data_dir / "ledger")
@@ -36,7 +36,7 @@ def why_refused(settings: NodeSettings) -> str:
         return ""
     if owner is None and not topic.were_used():
         return ""
-    return takeover_refusal(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+    return takeover_refusal(settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics)
 
 
 def _stored_ledger(directory: Path) -> StoredLedger | None:

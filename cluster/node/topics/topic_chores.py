@@ -15,7 +15,7 @@ from collections.abc import Callable
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.node.outcomes.settled_records import SettledRecords
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
-from quorate.cluster.node.topics.topics_owner import TopicsOwner
+from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.settings import NodeSettings
@@ -37,13 +37,13 @@ class TopicChores:
     def __init__(
         self,
         settings: NodeSettings,
-        keys: KeyService,
+        ledger: KeyService,
         settled: SettledRecords,
-        owner: TopicsOwner,
+        ownership: TopicOwnership,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._settings, self._keys, self._settled, self._owner = settings, keys, settled, owner
+        self._settings, self._ledger, self._settled, self._ownership = settings, ledger, settled, ownership
         self.delayed: int | None = None
         self._thread = WatchedThread("topic-chores", self._run, failed)
         self.start = self._thread.start
@@ -52,24 +52,24 @@ class TopicChores:
         self._thread.stop(STOP_S)
 
     def _run(self) -> None:
-        adjust_topics(self._settings, lambda: len(self._keys.members()), self._thread.stopping)
+        adjust_topics(self._settings, lambda: len(self._ledger.members()), self._thread.stopping)
         while not self._thread.stopping.is_set():
             if self._is_leader():
                 self._run_as_leader()
-            self._owner.update()  # only the leader changes the record
+            self._ownership.update()  # only the leader changes the record
             self._thread.stopping.wait(POLL_S)
 
     def _is_leader(self) -> bool:
-        return self._keys.leader() == self._settings.listen
+        return self._ledger.leader() == self._settings.listen
 
     def _run_as_leader(self) -> None:
         prefix = self._settings.prefix
         lag = LagReader(
-            self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)), self._owner.monitor
+            self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)), self._ownership.kafka_client
         )
         try:
             while self._is_leader() and not self._thread.stopping.is_set():
-                self._owner.update()
+                self._ownership.update()
                 try:
                     self.delayed = sum(lag.read().values())
                     self._settled.sweep()  # deletes the old dead-letter records that are no longer needed

@@ -54,7 +54,7 @@ WRITE_TIMEOUT_S = 10.0
 _log = logging.getLogger(__name__)
 
 
-def host_of(addresses: Collection[str]) -> str:
+def host_if_loopback(addresses: Collection[str]) -> str:
     """Return this machine's name if any of the addresses is a loopback address, and otherwise "".
 
     Loopback addresses are the same on every machine, so they identify a node only together with the host name.
@@ -70,40 +70,40 @@ def has_issued_keys(high_water: int) -> bool:
     return high_water > BLOCK_KEYS_MIN
 
 
-class TopicsOwner:
+class TopicOwnership:
     """Establishes in a thread that this cluster owns the topics, and then starts the heartbeat.
 
     Afterward, `update` keeps the owner record and the task topic's partition count in line with the cluster's nodes.
     The heartbeat continues after `stop()`. Call `leave()` to end it when the node runs no more tasks.
 
     Args:
-        on_confirmed: Called first, once the topics are known to be this cluster's. A restarted node already has the
+        on_owned: Called first, once the topics are known to be this cluster's. A restarted node already has the
             identity on disk, so it gets this far without a quorum.
-        on_readable: Called second, when the local ledger has caught up and the node may read tasks. Keys below its
+        on_caught_up: Called second, when the local ledger has caught up and the node may read tasks. Keys below its
             argument were issued by a ledger that was lost.
 
     Attributes:
         is_confirmed: Set last, after both callbacks have returned. The node may then issue new keys.
         is_rebuilding: Whether a takeover is rebuilding the ledger.
         loss: What was lost in the last takeover, if there was one.
-        monitor: The heartbeat's Kafka client, which other threads may use for short requests.
+        kafka_client: The heartbeat's Kafka client, which other threads may use for short requests.
     """
 
     def __init__(
         self,
         settings: NodeSettings,
-        keys: KeyService,
+        ledger: KeyService,
         orders: OrderTable,
         producer: TaskProducer,
         *,
-        on_confirmed: Callable[[], None],
-        on_readable: Callable[[int], None],
+        on_owned: Callable[[], None],
+        on_caught_up: Callable[[int], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._settings, self._keys, self._producer = settings, keys, producer
+        self._settings, self._ledger, self._producer = settings, ledger, producer
         self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)  # reads the owner record
-        self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, keys, orders)
-        self._on_confirmed, self._on_readable = on_confirmed, on_readable
+        self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, ledger, orders)
+        self._on_owned, self._on_caught_up = on_owned, on_caught_up
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
         self.is_confirmed = threading.Event()
@@ -113,21 +113,21 @@ class TopicsOwner:
         self._thread = WatchedThread("topics-owner", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
         self._requested_partitions = PARTITIONS  # the most that this node has requested for the task topic
-        node = f"{host_of([settings.listen])} {settings.listen}"
+        node = f"{host_if_loopback([settings.listen])} {settings.listen}"
         self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed)
-        self.leave, self.monitor = self._heartbeat.stop, self._heartbeat.client
+        self.leave, self.kafka_client = self._heartbeat.stop, self._heartbeat.client
 
     def _run(self) -> None:
         if not self._retry_until_true(self._establish_ownership, RETRY_S):
             return
         self.is_rebuilding = False
         self._heartbeat.start()
-        self._on_confirmed()
+        self._on_owned()
         if self._retry_until_true(self._has_caught_up, RETRY_S):
-            bound = self._keys.binding(LOST)
+            bound = self._ledger.binding(LOST)
             lost_below_in_ledger = 0 if bound is None else bound.key + 1
             lost_below_in_record = 0 if self.loss is None else self.loss.below
-            self._on_readable(max(lost_below_in_ledger, lost_below_in_record))
+            self._on_caught_up(max(lost_below_in_ledger, lost_below_in_record))
             self.is_confirmed.set()
 
     def update(self) -> None:
@@ -165,7 +165,7 @@ class TopicsOwner:
 
     def _has_caught_up(self) -> bool:
         """Wait until the local replica of the ledger has all earlier changes, which is called a barrier."""
-        self._keys.barrier()
+        self._ledger.barrier()
         return True
 
     def _establish_ownership(self) -> bool:
@@ -196,16 +196,16 @@ class TopicsOwner:
 
     def _local_identity(self) -> str:
         """Return the cluster's identity as far as the local replica knows it, or ""."""
-        bound = self._keys.binding(IDENTITY)
+        bound = self._ledger.binding(IDENTITY)
         return "" if bound is None else f"{bound.until_ms:x}"
 
     def _agreed_identity(self) -> str:
         """Return the identity that a quorum has agreed on. The first node to ask chooses it."""
-        self._keys.barrier()
+        self._ledger.barrier()
         if not self._local_identity():
-            [key] = self._keys.reserve(1)
+            [key] = self._ledger.reserve(1)
             until_ms = 1 << IDENTITY_BITS | secrets.randbits(IDENTITY_BITS)  # never expires, and differs by cluster
-            self._keys.confirm(IDENTITY, self._keys.bind(IDENTITY, key, until_ms).key)
+            self._ledger.confirm(IDENTITY, self._ledger.bind(IDENTITY, key, until_ms).key)
         return self._local_identity()
 
     def _has_foreign_tasks(self) -> bool:
@@ -219,20 +219,22 @@ class TopicsOwner:
         # after an interrupted takeover, because that has already copied keys into this ledger.
         if self._settings.take_over_topics == UNOWNED:
             return True
-        self._keys.barrier()
-        if self._keys.statistics().executed_count:
+        self._ledger.barrier()
+        if self._ledger.statistics().executed_count:
             return False  # this ledger has finished tasks, so the topics are taken to be its own
-        if not has_issued_keys(self._keys.high_water()):
+        if not has_issued_keys(self._ledger.high_water()):
             return True  # this ledger has never had a task
         # A key in Kafka that this ledger has never issued must come from another one.
         newest = self._rebuild.newest_key()
-        self._keys.barrier()
-        return newest >= self._keys.high_water()
+        self._ledger.barrier()
+        return newest >= self._ledger.high_water()
 
     def _take_over(self, cluster: str, owner: Owner | None) -> None:
         """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
-        settings, members = self._settings, self._keys.members()
-        refusal = takeover_refusal(settings.prefix, owner, members, host_of(members), settings.take_over_topics)
+        settings, members = self._settings, self._ledger.members()
+        refusal = takeover_refusal(
+            settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics
+        )
         if not refusal and self._owner_topic.is_in_use(RUNNING_S):
             refusal = owner_is_running(settings.prefix, owner)
         if self._owner_topic.read() != owner:
@@ -248,7 +250,7 @@ class TopicsOwner:
         self.is_rebuilding = True
         loss = self._rebuild.run(_now_ms(), 0 if owner is None else owner.unique_since_ms)
         if loss.below > 1:  # Kafka had at least one key
-            self._keys.confirm(LOST, self._keys.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
+            self._ledger.confirm(LOST, self._ledger.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
         self._write_owner(cluster, settings.name, loss.at_ms, owner, loss)
 
     def _follow_membership(self) -> None:
@@ -256,9 +258,9 @@ class TopicsOwner:
         if self._may_use_owner_topic:
             self._record_nodes()
         # Count one voter less, because replacing a voter briefly adds one, and Kafka cannot remove partitions again.
-        topic, voters = tasks_topic(self._settings.prefix), len(self._keys.members()) - 1
+        topic, voters = tasks_topic(self._settings.prefix), len(self._ledger.members()) - 1
         if (
-            self._keys.leader() == self._settings.listen
+            self._ledger.leader() == self._settings.listen
             and (wanted := partitions_of(topic, voters)) > self._requested_partitions
         ):
             with suppress(SettingsError):  # a refused login is logged by the producers
@@ -267,14 +269,14 @@ class TopicsOwner:
 
     def _record_nodes(self) -> None:
         """On the leader, rewrite the owner record if its nodes are outdated. Raises `ForeignTopics`."""
-        nodes = self._keys.nodes()
-        if self._keys.leader() != self._settings.listen:
+        nodes = self._ledger.nodes()
+        if self._ledger.leader() != self._settings.listen:
             self._recorded_nodes = []
         elif nodes != self._recorded_nodes:
             cluster, owner = self._local_identity(), self._owner_topic.read(create=False)
             if owner is not None and owner.cluster != cluster:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
-            if owner is None or (list(owner.nodes), owner.host) == (nodes, host_of(self._keys.members())):
+            if owner is None or (list(owner.nodes), owner.host) == (nodes, host_if_loopback(self._ledger.members())):
                 self._recorded_nodes = nodes
                 self._heartbeat.offset = 0 if owner is None else owner.offset + 1
             else:
@@ -288,8 +290,8 @@ class TopicsOwner:
         This is a compare-and-set: the record names the offset of `previous`, and is ignored if another record has
         replaced that one first.
         """
-        offset, host = NOBODY if previous is None else previous.offset, host_of(self._keys.members())
-        record = encode_owner(cluster, node, at_ms, offset, nodes=self._keys.nodes(), host=host, loss=loss)
+        offset, host = NOBODY if previous is None else previous.offset, host_if_loopback(self._ledger.members())
+        record = encode_owner(cluster, node, at_ms, offset, nodes=self._ledger.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
         self._producer.send(
             self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), fixed_partition=PARTITION

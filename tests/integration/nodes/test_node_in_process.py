@@ -76,8 +76,8 @@ def test_a_tenant_share_is_retried_with_pauses_until_the_ledger_has_capacity(
 ) -> None:
     # Given a ledger that has reached its maximum number of cluster-wide limits
     caplog.set_level(logging.DEBUG, "quorate.cluster.node.limits.held_shares")
-    keys = node._core.keys
-    keys.share([ShareRow(f"other {number}", 1, 1, 1) for number in range(NAMES_MAX)], timeout_s=WITHIN_S)
+    ledger = node._core.ledger
+    ledger.share([ShareRow(f"other {number}", 1, 1, 1) for number in range(NAMES_MAX)], timeout_s=WITHIN_S)
     node.change_limit("set", "tenant:works", 1, who="test", timeout_s=WITHIN_S)
     # When
     task = NewTask(handler="works", arguments=encode_arguments([str(tmp_path)], {}), tenant="acme")
@@ -86,5 +86,5 @@ def test_a_tenant_share_is_retried_with_pauses_until_the_ledger_has_capacity(
     # Then
     refusals = logged(caplog, "totals_not_shared")
     assert min(later.created - earlier.created for earlier, later in pairwise(refusals)) > POLL_S / 2
-    keys.share([ShareRow("other 0", 1, 0, 0)], timeout_s=WITHIN_S)
-    until(lambda: keys.outcome(answer.key) is not None, "the task has run", WITHIN_S)
+    ledger.share([ShareRow("other 0", 1, 0, 0)], timeout_s=WITHIN_S)
+    until(lambda: ledger.outcome(answer.key) is not None, "the task has run", WITHIN_S)

@@ -12,7 +12,7 @@ from quorate.cluster.client.api_access import api_access
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.handler_access import admit_handlers
 from quorate.cluster.values.configuration.api_roles import Caller, Role
-from quorate.cluster.values.configuration.own_node import OwnNode
+from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 
 pytestmark = pytest.mark.unit
 
@@ -38,7 +38,7 @@ def test_the_address_is_one_that_the_node_can_be_reached_and_verified_at(more: d
 
 
 def test_an_open_api_stays_open() -> None:
-    assert admit_handlers(settings(), Guard()) == (Guard(), OwnNode(api="n1:7001"))
+    assert admit_handlers(settings(), Guard()) == (Guard(), LocalNodeAccess(api="n1:7001"))
 
 
 def test_with_tokens_handlers_may_submit_but_not_operate_and_get_no_certificate() -> None:
@@ -52,7 +52,7 @@ def test_with_tokens_handlers_may_submit_but_not_operate_and_get_no_certificate(
 def test_the_token_is_sent_only_to_the_own_node(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("API", "TOKEN", "CA", "CERTIFICATE"):
         monkeypatch.delenv(f"QUORATE_{name}", raising=False)
-    for name, value in OwnNode(api="127.0.0.1:7001", token="own").variables().items():
+    for name, value in LocalNodeAccess(api="127.0.0.1:7001", token="own").variables().items():
         monkeypatch.setenv(name, value)
     addresses, access = api_access("", "", "", "")
     assert (addresses, access and access.token) == (("127.0.0.1:7001",), "own")

@@ -20,7 +20,7 @@ from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.submit_frames import IDLE_S, Frame, FrameReader
 from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.server.guard import Guard
-from quorate.cluster.server.renewed_context import RenewedContext
+from quorate.cluster.server.renewed_context import ReloadingTlsContext
 from quorate.cluster.server.submit_server import SubmitServer
 from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Unavailable
@@ -226,8 +226,8 @@ def test_tokens_and_certificates_are_asked_for_here_too(new_loop: NewLoop, node:
     of_node, of_shop = TlsFiles.of_node(tmp_path, "127.0.0.1:7001"), TlsFiles.of_worker(tmp_path, "shop")
     trusting = Access(ca=of_node.ca)
     guards = {
-        "token": Guard(context=RenewedContext(of_node), callers=[Caller("shop", Role.SUBMIT, TOKEN)]),
-        "certificate": Guard(context=RenewedContext(of_node, asks=True)),
+        "token": Guard(context=ReloadingTlsContext(of_node), callers=[Caller("shop", Role.SUBMIT, TOKEN)]),
+        "certificate": Guard(context=ReloadingTlsContext(of_node, needs_client_certificate=True)),
     }
     shown = {
         "token": Access(ca=of_node.ca, token=TOKEN),

@@ -30,7 +30,7 @@ from quorate.executor.remote_workers.wire import run_message
 from quorate.executor.worker_process.call_here import run_here
 from quorate.outbox import Outbox
 from quorate.testing import in_memory
-from tests.unit.cluster.lifecycle.test_record_sorter import World
+from tests.unit.cluster.lifecycle.test_record_classifier import World
 
 pytestmark = pytest.mark.unit
 

@@ -224,7 +224,7 @@ def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
         ({"cluster_limit": 2, "dispatched_count": 2}, "handler-limit", "cluster-wide concurrency limit of 2"),
         ({"cluster_limit": 50, "dispatched_count": 2}, "lane-full", "with 8 other tasks"),
         ({"rate_limit": 6}, "handler-limit", "rate limit of 6 per minute"),
-        ({"handler_here": TaskPlace(handler_running=1, handler_max=1)}, "handler-limit", "`max_running`"),
+        ({"local_handler_load": TaskPlace(handler_running=1, handler_max=1)}, "handler-limit", "`max_running`"),
         ({"tenant_limit": 3}, "tenant-limit", "limit of 3 per tenant"),
         ({"longest_running": REPORT}, "lane-full", "The longest-running task is report 7"),
     ],

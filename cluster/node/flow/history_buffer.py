@@ -5,8 +5,8 @@ bucket. It limits the rate, but lets a burst of a few thousand runs through comp
 a millisecond, take precedence over shorter ones.
 
 Most runs are reported by the *flow thread*, which owns the node's tasks in flight. For a batch without errors, it calls
-`chosen` to take the sample, and `ended` to record it. For a failed run, it calls `failed` to save the timing, and
-`note` to record the run once it is known whether the task is retried or dead-lettered.
+`sample` and then `record_batch`. For a failed run, it calls `save_failure_timing`, and then `record` once it is known
+whether the task is retried or dead-lettered.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ BURST = 5_000  # the capacity of the token bucket
 REOPEN_TOKENS = 100  # an empty bucket must refill to this level before short runs are recorded again
 LONG_S = 0.001  # the minimum run time of a long run; the run time of a shorter one is recorded as 0
 BUFFER_MAX = 200_000  # bounds the buffer while it is not being stored
-FAILED_MAX = 10_000  # failed runs whose timing is saved until `note` records them
+FAILED_MAX = 10_000  # failed runs whose timing is saved until `record` is called
 _new_tuple = tuple.__new__  # does the same as EndedRun._make, at half the cost
 NO_TIMES: Mapping[int, float] = {}
 
@@ -63,13 +63,13 @@ class RunSampler:
         return chosen
 
 
-class RunNotes:
-    """The buffer of finished runs. If `is_kept` is false, it records nothing. `now_ms` is the wall clock."""
+class HistoryBuffer:
+    """The buffer of finished runs. If `is_enabled` is false, it records nothing. `now_ms` is the wall clock."""
 
     def __init__(
-        self, *, is_kept: bool = True, now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
+        self, *, is_enabled: bool = True, now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
     ) -> None:
-        self._is_enabled, self._now_ms = is_kept, now_ms
+        self._is_enabled, self._now_ms = is_enabled, now_ms
         self._buffer: deque[EndedRun] = deque(maxlen=BUFFER_MAX)  # each deque operation is atomic
         self._reported_left_out = 0
         self._sampler = RunSampler()
@@ -82,7 +82,7 @@ class RunNotes:
         before, self._reported_left_out = self._reported_left_out, self._sampler.left_out
         return runs, self._reported_left_out - before
 
-    def cancelled(self, keys: Sequence[int]) -> None:
+    def record_cancelled(self, keys: Sequence[int]) -> None:
         """Record tasks that were cancelled while not in flight, so their handler is unknown. Any thread may call it."""
         if self._is_enabled:
             now_ms = self._now_ms()
@@ -90,21 +90,21 @@ class RunNotes:
 
     # Only the flow thread calls the methods below.
 
-    def chosen(self, keys: Sequence[int], run_s: Mapping[int, float] = NO_TIMES) -> Sequence[int]:
+    def sample(self, keys: Sequence[int], run_s: Mapping[int, float] = NO_TIMES) -> Sequence[int]:
         """Return those of the error-free `keys` that should be recorded. `run_s` has the run times of long runs."""
         return self._sampler.choose(keys, run_s, self._now_ms()) if self._is_enabled else ()
 
-    def ended(
+    def record_batch(
         self, keys: Sequence[int], values: Sequence[bytes], state: RunState, run_s: Mapping[int, float] = NO_TIMES
     ) -> None:
         """Record a batch of first runs, or of tasks that never ran, that ended without an error.
 
-        `keys` are the result of `chosen`, and `values` are the Kafka records of those tasks.
+        `keys` are the result of `sample`, and `values` are the Kafka records of those tasks.
         """
         columns = decode_columns(values) if values else None
         if columns is None:  # the records cannot be decoded in bulk, for example because a task has submit options
             for key, value in zip(keys, values, strict=True):
-                self.note(key, value, state, run_s=run_s.get(key, 0.0))
+                self.record(key, value, state, run_s=run_s.get(key, 0.0))
             return
         run_ms = [round(1000 * run_s.get(key, 0.0)) for key in keys] if run_s else repeat(0)
         handlers, kinds, _, submitted_ms = columns
@@ -113,14 +113,14 @@ class RunNotes:
         rows = zip(keys, handlers, kinds, repeat(state), repeat(1), submitted_ms, now_ms, run_ms, repeat(""), repeat(0))
         self._buffer.extend(map(_new_tuple, repeat(EndedRun), rows))
 
-    def failed(self, key: int, run_s: float) -> None:
-        """Save the end time and run time of a failed run, for the call of `note` that will record it."""
+    def save_failure_timing(self, key: int, run_s: float) -> None:
+        """Save the end time and run time of a failed run, for the later call of `record`."""
         if self._is_enabled:
             self._failed[key] = self._now_ms(), run_s
             if len(self._failed) > FAILED_MAX:  # some are never recorded, because another node took the task
                 del self._failed[next(iter(self._failed))]
 
-    def note(
+    def record(
         self,
         key: int,
         value: bytes,
@@ -135,7 +135,7 @@ class RunNotes:
         if not self._is_enabled:
             return
         now_ms = self._now_ms()
-        ended_ms, run_s = self._failed.pop(key, (now_ms, run_s))  # prefer the timing that `failed` has saved
+        ended_ms, run_s = self._failed.pop(key, (now_ms, run_s))  # prefer the saved timing of a failed run
         envelope = decode_envelope(value)
         self._buffer.append(
             EndedRun(

@@ -9,7 +9,7 @@ import pytest
 from quorate.cluster.engine.life.claimed_task import Record
 from quorate.cluster.engine.life.events import RecordsArrived
 from quorate.cluster.engine.life.fast_path_events import DeadLetter, Delivered, Disposal, Drop, Event, Undecodable
-from quorate.cluster.engine.life.record_sorter import RecordSorter
+from quorate.cluster.engine.life.record_classifier import RecordClassifier
 from quorate.cluster.engine.life.retry_record import with_claim_required
 from quorate.cluster.engine.life.terms import HandlerTerms
 from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
@@ -25,7 +25,7 @@ ORIGIN = RecordOrigin(QueueId("h", "k", priority="low", lane="cpu-short"), "t.ta
 
 
 class World:
-    """A sorter, and the state that it reads. Tests change that state."""
+    """A classifier, and the state that it reads. Tests change that state."""
 
     def __init__(self) -> None:
         self.origin, self.rules = ORIGIN, NO_RULES
@@ -33,14 +33,16 @@ class World:
         self.claimed: set[int] = set()
         self.claims: dict[int, Claim] = {}
         self.handlers: dict[str, Handler] = {}
-        self.sorter = RecordSorter(HandlerTerms(self.handlers), self.claimed, lambda: self.unwanted, lambda: self.rules)
+        self.classifier = RecordClassifier(
+            HandlerTerms(self.handlers), self.claimed, lambda: self.unwanted, lambda: self.rules
+        )
 
     def events(
         self, *records: tuple[int, bytes], must_claim: bool = False, suspect_below: int = 0
     ) -> list[Event | RecordsArrived]:
         keys, values = [encode_key(key) for key, _ in records], [value for _, value in records]
         raw = RawRecords(self.origin, keys, values, range(len(records)), must_claim, suspect_below)
-        return self.sorter.events(raw, self.claims)
+        return self.classifier.events(raw, self.claims)
 
     def sort(
         self, *records: tuple[int, bytes], must_claim: bool = False, suspect_below: int = 0
@@ -89,7 +91,7 @@ def test_a_record_that_is_no_task_is_told_apart_and_its_neighbours_are_delivered
     world: World, key: bytes, value: bytes, reason: str
 ) -> None:
     keys = [encode_key(7), key, encode_key(9)]
-    odd, good = world.sorter.events(RawRecords(ORIGIN, keys, [task("h"), value, task("g")], [10, 11, 12]), {})
+    odd, good = world.classifier.events(RawRecords(ORIGIN, keys, [task("h"), value, task("g")], [10, 11, 12]), {})
     assert isinstance(odd, Undecodable)
     assert isinstance(good, Delivered)
     assert reason in odd.reason
@@ -142,7 +144,7 @@ def test_a_batch_that_must_be_claimed_is_claimed_without_counting_a_death(world:
 
 def test_discarded_tasks_are_marked_with_the_outcome_whatever_their_guarantee(world: World) -> None:
     declare(world, "h", Guarantee.AT_MOST_ONCE)
-    [event] = world.sorter.discard(RawRecords(ORIGIN, [encode_key(7)], [task("h")], [0]), "expired")
+    [event] = world.classifier.discard(RawRecords(ORIGIN, [encode_key(7)], [task("h")], [0]), "expired")
     assert isinstance(event, Delivered)
     assert event.disposals == {7: Drop(outcome="expired")}
 

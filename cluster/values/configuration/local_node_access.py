@@ -13,7 +13,7 @@ PREFIX = "QUORATE_OWN_"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OwnNode:
+class LocalNodeAccess:
     """A node's API address, and the credentials for it as `Client` takes them. Those that are not needed are empty."""
 
     api: str
@@ -25,7 +25,7 @@ class OwnNode:
         return {f"{PREFIX}{name.upper()}": value for name, value in asdict(self).items()}
 
     @classmethod
-    def read(cls, environment: Mapping[str, str]) -> OwnNode | None:
+    def read(cls, environment: Mapping[str, str]) -> LocalNodeAccess | None:
         """Return the node that started this process, or None outside a node."""
         found = cls(**{one.name: environment.get(f"{PREFIX}{one.name.upper()}", "") for one in fields(cls)})
         return found if found.api else None

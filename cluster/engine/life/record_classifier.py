@@ -17,7 +17,7 @@ Such tasks go to the state machine `TaskLife`, in a `RecordsArrived` event. All 
 of those has a *disposal*, which says whether to drop it or to dead-letter it.
 
 Usually a whole batch goes the same way. It is then decoded into *columns*, one list per field, in a single pass. Any
-other batch is sorted record by record.
+other batch is classified record by record.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ from quorate.executor import Guarantee, HandlerError, Task
 _new = tuple.__new__  # builds a named tuple faster than its constructor
 
 
-class RecordSorter:
+class RecordClassifier:
     """Turns records into events for `FastPath` and `TaskLife`.
 
     Args:
@@ -95,11 +95,11 @@ class RecordSorter:
                 return [RecordsArrived(records=_records_to_claim(records, keys, columns, terms))]
             if at_least_once == {True} and self._claimed.isdisjoint(keys):
                 return [_delivered(records, keys, columns)]
-        return self._sort_individually(records, claims, None)
+        return self._classify_individually(records, claims, None)
 
     def discard(self, records: RawRecords, outcome: str) -> list[Event | RecordsArrived]:
         """Return the events that mark these tasks with an outcome without running them."""
-        return self._sort_individually(records, {}, Drop(outcome=outcome))
+        return self._classify_individually(records, {}, Drop(outcome=outcome))
 
     def _none_is_dropped(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
         """Return whether none of these tasks is being cancelled, or was dropped by an operator's purge."""
@@ -110,10 +110,10 @@ class RecordSorter:
             return True
         return not rules.is_purged(queue.handler, queue.lane, min(columns.submitted_ms))
 
-    def _sort_individually(
+    def _classify_individually(
         self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None
     ) -> list[Event | RecordsArrived]:
-        """Sort a batch record by record. With `drop`, every task is to be marked instead of run."""
+        """Classify a batch record by record. With `drop`, every task is to be marked instead of run."""
         origin, events = records.origin, list[Event | RecordsArrived]()
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
