@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 
 class OwnerCommands:
-    """Implements the commands. `stop_s` is the end of the shutdown grace period, or `None` before a shutdown."""
+    """Implements the commands. `grace_ends_at_s` is `None` until a shutdown starts."""
 
     def __init__(
         self,
@@ -42,15 +42,15 @@ class OwnerCommands:
         handlers: Mapping[str, Handler],
     ) -> None:
         self._handlers = handlers
-        self.stop_s: float | None = None
+        self.grace_ends_at_s: float | None = None
         self._scheduler, self._outcomes, self._supervisor = scheduler, outcomes, supervisor
 
     def stop(self, grace_s: float) -> None:
         """Start a graceful shutdown. Running tasks may finish within `grace_s`, and all others are returned."""
-        if self.stop_s is not None:
+        if self.grace_ends_at_s is not None:
             return
         now = time.monotonic()
-        self.stop_s = now + grace_s
+        self.grace_ends_at_s = now + grace_s
         self._outcomes.stop()
         tasks = [
             self._scheduler.task(number) for each in self._supervisor.runners.values() for number, _ in each.running()
@@ -168,5 +168,5 @@ class OwnerCommands:
             failed=counts[Status.FAILED] + counts[Status.TIMED_OUT] + counts[Status.UNKNOWN_HANDLER],
             died=counts[Status.DIED],
             runners=runners,
-            asked=self._outcomes.asked,
+            asked=self._outcomes.finished_checks,
         )

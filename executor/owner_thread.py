@@ -91,7 +91,7 @@ class OwnerThread:
         self.on_tick: Callable[[float], None] | None = None
         self._intake, self._callbacks = intake, callbacks
         self._table = HandlerTable(handlers)
-        declarations = self._table.callable  # a live mapping of everything that runners can call, by name
+        declarations = self._table.handlers_and_checks  # a live mapping of everything that runners can call, by name
         self.labels = Labels(declarations)
         self.scheduler = Scheduler(
             self.labels,
@@ -144,8 +144,8 @@ class OwnerThread:
         if supervisor.received:
             self._dispatch_all(now)
         # Handle the runners that have exited, each after its last messages.
-        if supervisor.has_ending:
-            for runner in supervisor.gone(now):
+        if supervisor.has_exiting_runners:
+            for runner in supervisor.take_exited(now):
                 self._dispatch_all(now)
                 self._handle_exit(runner, now)
         self._taken_items.extend(self._intake.take())
@@ -174,7 +174,7 @@ class OwnerThread:
         rate limit allows another task.
         """
         wait_s = min(self._next_tick_s, self.scheduler.backlog.gathers_until_s) - time.monotonic()
-        if self.supervisor.has_ending:
+        if self.supervisor.has_exiting_runners:
             wait_s = min(wait_s, ENDING_TICK_S)
         if self.scheduler.backlog.rates:
             wait_s = min(wait_s, self.scheduler.view.token_wait_s())
@@ -182,7 +182,7 @@ class OwnerThread:
 
     def _is_over(self) -> bool:
         """Return whether a shutdown was requested, and all runners have exited or its grace period has ended."""
-        grace_ends_at = self.commands.stop_s
+        grace_ends_at = self.commands.grace_ends_at_s
         if grace_ends_at is None:
             return False
         if not self.supervisor.is_any_alive:
@@ -213,7 +213,7 @@ class OwnerThread:
         runnable, refused = self._table.split_runnable(tasks, handlers)
         for task, status, text in refused:
             self._outcomes.end(task, status, text)
-        if self.commands.stop_s is not None:  # the executor is shutting down
+        if self.commands.grace_ends_at_s is not None:  # the executor is shutting down
             for task in runnable:
                 self._outcomes.end(task, Status.RETURNED)
             return
@@ -221,26 +221,25 @@ class OwnerThread:
             self.scheduler.offer(runnable, now)
         except Exception:
             # These tasks may not have reached the queue. Remember them, so that the shutdown gives them an outcome.
-            self._outcomes.displaced(runnable)
+            self._outcomes.remember_displaced(runnable)
             raise
 
     def _tick(self, now: float) -> None:
         """Do the periodic work: inspect running tasks, kill runners that do not stop, and read the gauges."""
         supervisor, scheduler = self.supervisor, self.scheduler
         self._next_tick_s = now + (IDLE_TICK_S if scheduler.is_idle else TICK_S)
-        supervisor.keep_fork_server(now)
+        supervisor.ensure_fork_server(now)
         if self.on_tick is not None:
             self.on_tick(now)
         for runner in supervisor.runners.values():
             if runner.is_ready:
                 scheduler.inspect_running(runner.number, runner.running(), now)
-            if runner.draining_s is None:
+            if runner.drain_started_at_s is None:
                 continue
-            # `draining_s` is the time at which the drain started, and `busy_s` the last time that the runner had tasks.
             unfinished_tasks = scheduler.numbers(runner.number)
             if unfinished_tasks:
-                runner.busy_s = now
-            elif now > max(runner.draining_s + DRAIN_S, runner.busy_s + HOOKS_S):  # its stop hooks hang
+                runner.last_busy_at_s = now
+            elif now > max(runner.drain_started_at_s + DRAIN_S, runner.last_busy_at_s + HOOKS_S):  # its stop hooks hang
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
         # A caller that asks for capacity reports keeps the backlog itself, so return the tasks that cannot start soon.
@@ -254,7 +253,7 @@ class OwnerThread:
         if now >= self._next_gauges_s:
             self._next_gauges_s = now + (IDLE_GAUGES_S if scheduler.is_idle else GAUGES_S)
             share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
-            scheduler.gauges(share, self._gauges.cpu_pressure(), now)
+            scheduler.update_pressure(share, self._gauges.cpu_pressure(), now)
 
     # The scheduler's instructions.
 
@@ -268,7 +267,7 @@ class OwnerThread:
             control_runner(runners[instruction.runner], instruction, now)
 
     def _start(self, start: Start, now: float) -> None:
-        if self.commands.stop_s is not None:
+        if self.commands.grace_ends_at_s is not None:
             return
         try:
             self.supervisor.start(start, now)
@@ -299,7 +298,7 @@ class OwnerThread:
                 message = parse_message(raw)
             except FrameError as error:
                 log.error("%s sent an invalid message and will be killed: %s", runner.name, error)
-                runner.end()  # kills it; its running tasks count as having died
+                runner.kill_as_crash()
             else:
                 self.dispatch.receive(runner, message, now)
                 if isinstance(message, WorkerReady):
@@ -308,18 +307,18 @@ class OwnerThread:
     def _handle_exit(self, runner: Runner, now: float) -> None:
         """End or requeue the tasks of a runner that has exited. All its messages must have been dispatched."""
         numbers = self.scheduler.numbers(runner.number)
-        statuses = runner.settle(numbers)
+        statuses = runner.final_statuses(numbers)
         name, how = runner.name, runner.how_it_ended
         self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)
         any_started = any(status is not Status.RETURNED for _, status in statuses)
         # The scheduler backs off before it replaces a runner that exited early. An exit is early if the runner never
         # became ready, or if it was not draining and had tasks, but started none of them.
-        died_before_tasks = bool(numbers) and not any_started and runner.draining_s is None
+        died_before_tasks = bool(numbers) and not any_started and runner.drain_started_at_s is None
         is_early = not runner.is_ready or died_before_tasks
         why = runner.refusal or f"{name} ended ({how})"  # `refusal` is the error that the runner itself reported
         runner.close()
         self.scheduler.gone(runner.number, now, early=is_early, why=why)
-        if runner.draining_s is not None or self.commands.stop_s is not None:
+        if runner.drain_started_at_s is not None or self.commands.grace_ends_at_s is not None:
             return
         if runner.is_ready:
             log.warning("runner %d: %s", runner.number, why if runner.killed is None else runner.killed.why)
@@ -333,8 +332,8 @@ class OwnerThread:
 
     def _close(self) -> None:
         """Kill all runners, close the intake and give every task an outcome, even after an internal error."""
-        if self.commands.stop_s is None:
-            self.commands.stop_s = time.monotonic()
+        if self.commands.grace_ends_at_s is None:
+            self.commands.grace_ends_at_s = time.monotonic()
         _run_logged(self._outcomes.stop)
         deadline_s = time.monotonic() + EXIT_WAIT_S
         for runner in tuple(self.supervisor.runners.values()):
@@ -342,7 +341,7 @@ class OwnerThread:
         while self.supervisor.is_any_alive and time.monotonic() < deadline_s:
             self.supervisor.wait(ENDING_TICK_S, time.monotonic)
             now = time.monotonic()
-            ended = self.supervisor.gone(now)
+            ended = self.supervisor.take_exited(now)
             _run_logged(partial(self._dispatch_all, now))
             for runner in ended:
                 _run_logged(partial(self._handle_exit, runner, now))

@@ -54,7 +54,7 @@ class Pressure:
             return 0.0
         return sorted(self._lags_s)[int(len(self._lags_s) * 0.99)]
 
-    def gauges(self, memory_share: float, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
+    def update(self, memory_share: float, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
         """Update the state from new readings of memory use and CPU pressure.
 
         `long_slots` is the number of slots that long tasks may currently use. Returns `(decision, reason)` for each

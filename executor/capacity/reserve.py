@@ -40,7 +40,7 @@ class Arrivals:
         else:
             self._short_s += work_s
 
-    def turn(self, now: float) -> bool:
+    def update_rates(self, now: float) -> bool:
         """Update the rates if a window has ended, and return whether it has."""
         if self._since_s is None:
             self._since_s = now

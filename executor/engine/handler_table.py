@@ -28,23 +28,23 @@ class HandlerTable:
     Attributes:
         handlers: The handlers that tasks may name. This is `Executor.handlers`, which other threads read.
         checks: The checks, by their own names.
-        callable: The handlers and their checks.
+        handlers_and_checks: Both of these together.
         functions: For each submitted function, the name, module and file from which a runner imports it.
     """
 
     def __init__(self, handlers: dict[str, Handler]) -> None:
         self.handlers = handlers
         self.checks: dict[str, Handler] = {}
-        self.callable: dict[str, Handler] = dict(handlers)
+        self.handlers_and_checks: dict[str, Handler] = dict(handlers)
         self.functions: dict[str, tuple[str, str, str | None]] = {}
 
     def declare(self, declared: Iterable[Handler]) -> None:
         """Add or replace handlers, together with their checks."""
         for handler in declared:
-            self.handlers[handler.name] = self.callable[handler.name] = handler
+            self.handlers[handler.name] = self.handlers_and_checks[handler.name] = handler
             check = handler.check_handler()
             if check is not None:
-                self.checks[check.name] = self.callable[check.name] = check
+                self.checks[check.name] = self.handlers_and_checks[check.name] = check
 
     def replace_all(self, active: Mapping[str, Handler], function_source: Source) -> list[str]:
         """Replace the declared handlers, and assign submitted functions to `function_source`.
@@ -55,9 +55,9 @@ class HandlerTable:
         self.declare([replace(self.handlers[name], source=function_source) for name in self.functions])
         kept = {*active, *self.functions}
         checks = {check_name(name) for name in kept if self.handlers[name].check is not None}
-        removed = [name for name in self.callable if name not in kept and name not in checks]
+        removed = [name for name in self.handlers_and_checks if name not in kept and name not in checks]
         for name in removed:
-            for table in (self.handlers, self.checks, self.callable):
+            for table in (self.handlers, self.checks, self.handlers_and_checks):
                 table.pop(name, None)
         return removed
 

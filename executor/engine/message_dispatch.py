@@ -53,7 +53,7 @@ class MessageDispatch:
                 self._scheduler.heartbeat(
                     runner_number,
                     message.rss_bytes,
-                    message.probe_s,
+                    message.gil_wait_s,
                     now,
                     stuck=message.stuck,
                     abandoned=message.abandoned,

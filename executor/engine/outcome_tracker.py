@@ -77,11 +77,11 @@ class OutcomeTracker:
     and `take` converts its outcome into that answer.
 
     Attributes:
-        asked: Number of checks that have finished since the start.
+        finished_checks: Number of checks that have finished since the start.
         counts: Number of outcomes by status since the start.
         is_stopping: Tasks that have not started end as RETURNED instead of being requeued.
         reports: Recent runs by source, from which `SourceVersions` decides whether to roll back a new version.
-        is_watching: `reports` includes successful runs as well as failed ones.
+        needs_successes: `reports` includes successful runs as well as failed ones.
         deaths: Deaths still to be sent to a live worker for its `on_failure` hooks. The last `DEATHS_MAX` are kept.
         run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `RUN_TIME_MIN_S`.
     """
@@ -93,8 +93,8 @@ class OutcomeTracker:
         self._reports_done_separately = separate_done
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
-        self.asked = 0
-        self.is_watching = False
+        self.finished_checks = 0
+        self.needs_successes = False
         self.reports: list[RunReport] = []
         self.deaths: deque[Death] = deque(maxlen=DEATHS_MAX)
         self._checks: dict[int, tuple[str, Handler | None]] = {}  # seq -> handler name, declaration of its check
@@ -109,7 +109,7 @@ class OutcomeTracker:
         """Record an outcome that no runner reported."""
         self._add(Outcome(task.seq, task.key, status, None, error))
 
-    def displaced(self, tasks: Sequence[Task]) -> None:
+    def remember_displaced(self, tasks: Sequence[Task]) -> None:
         """Remember tasks that an internal error may have kept out of the scheduler's queue.
 
         They would otherwise never get an outcome. `stop` ends them as RETURNED, together with the queued tasks.
@@ -141,7 +141,7 @@ class OutcomeTracker:
                 if check is not None:
                     outcomes[index] = check_outcome(outcome, *check)
                     self.counts[outcome.status] -= 1
-                    self.asked += 1
+                    self.finished_checks += 1
         return outcomes, done
 
     def _add(self, outcome: Outcome) -> None:
@@ -206,7 +206,7 @@ class OutcomeTracker:
                     self.run_times.append((task.seq, wall_s))
         else:
             self.outcomes += self._done_outcomes(tasks, numbers, samples)
-        if self.is_watching:
+        if self.needs_successes:
             self._report_runs(runner, {task.handler for task in tasks}, ())
         self.counts[Status.DONE] += len(tasks)
         # Update the statistics, with a shortcut for tasks that all have the same handler and kind.
@@ -284,7 +284,7 @@ class OutcomeTracker:
             if unstarted_status is not None and outcome.status is Status.RETURNED:
                 outcome = outcome._replace(status=unstarted_status)
             self._add(outcome)
-        if failed or self.is_watching:
+        if failed or self.needs_successes:
             # A batch handler runs many tasks in one call, so the failure of a whole call is one failed run.
             failed_runs = failed[:1] if is_batch_failure else failed
             self._report_runs(runner, {handler for handler, _ in started} - set(failed), failed_runs)
@@ -357,7 +357,7 @@ class OutcomeTracker:
                 self.end(task, unstarted_status)
         if requeued:
             not_requeued = self._scheduler.returned(runner, requeued, now)  # empty, except after an internal error
-            self.displaced(not_requeued)
+            self.remember_displaced(not_requeued)
 
     def runner_ended(
         self,

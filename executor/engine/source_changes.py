@@ -69,7 +69,7 @@ class SourceChanges:
         self._synchronize(now)
         return was_enabled
 
-    def emptied(self, source: Source, now: float) -> None:
+    def last_runner_left(self, source: Source, now: float) -> None:
         """Handle the loss of a remote source's last runner. Its tasks move to other sources if possible, or wait."""
         self._versions.demote(source.name)
         self._synchronize(now)
@@ -98,14 +98,14 @@ class SourceChanges:
         """
         if self._removed and now - self._swept_at_s >= SWEEP_S:
             self._end_orphaned_tasks(now)
-        # `is_watching` is set during a trial, and while any handler's latest run has failed.
-        if not (self._outcomes.reports or self._outcomes.is_watching):
+        # `needs_successes` is set during a trial, and while any handler's latest run has failed.
+        if not (self._outcomes.reports or self._outcomes.needs_successes):
             return
         reports, self._outcomes.reports = self._outcomes.reports, []
         for report in reports:
             self._versions.ran(*report)
         self._versions.tick(now)
-        self._outcomes.is_watching = self._versions.is_watching
+        self._outcomes.needs_successes = self._versions.needs_successes
         if self._versions.obsolete or self._versions.unproven() != self._unproven:
             self._synchronize(now)
 
@@ -122,11 +122,11 @@ class SourceChanges:
         if self._table.functions and self._versions.add(function_source):
             self._scheduler.add(function_source)
         self._removed.update(self._table.replace_all(self._versions.active_handlers(), function_source))
-        self._removed -= self._table.callable.keys()
+        self._removed -= self._table.handlers_and_checks.keys()
         self._unproven = self._versions.unproven()
-        self._scheduler.settle(now, self._unproven)  # moves each queue to the source that now has its handler
+        self._scheduler.reassign_queues(now, self._unproven)
         self._end_orphaned_tasks(now)
         obsolete, self._versions.obsolete = self._versions.obsolete, []
         for source in obsolete:
             self._scheduler.drop(source, now)
-        self._outcomes.is_watching = self._versions.is_watching
+        self._outcomes.needs_successes = self._versions.needs_successes

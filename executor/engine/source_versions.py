@@ -210,7 +210,7 @@ class SourceVersions:
     # Views.
 
     @property
-    def is_watching(self) -> bool:
+    def needs_successes(self) -> bool:
         """Whether successful runs must be reported as well as failed ones, to end a trial or a run of failures."""
         return bool(self.failing) or any(entry.unproven for entry in self._entries.values())
 

@@ -6,8 +6,8 @@ their handler has had, and then by age. Served seconds change with every batch a
 handler. With a single heap, a handler with a hundred kinds would need a hundred sort keys updated after each batch.
 
 Keys are updated lazily when they reach the top: a superseded key is skipped, and outdated served seconds are corrected.
-Served seconds normally grow, so an outdated key surfaces early rather than late. A key is superseded when its *stamp*,
-a version number, no longer equals that of its queue.
+Served seconds normally grow, so an outdated key surfaces early rather than late. A key is superseded when its version
+no longer equals its queue's `key_version`.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from quorate.executor.lanes.handler_queue import HandlerQueue
 QueueKey = tuple[int, float, float, int, HandlerQueue]
 LEVEL: Final = 0  # priority level, which improves as a task waits; the lowest goes first
 SERVED_S: Final = 1
-QUEUED_S: Final = 2  # when the queue's next task was queued
-STAMP: Final = 3
+QUEUED_AT_S: Final = 2  # when the queue's next task was queued
+VERSION: Final = 3
 QUEUE: Final = 4
 
 HandlerKey = tuple[int, float, int, HandlerQueue]  # the same without served seconds, for the queues of one handler
-_HANDLER_STAMP: Final = 2
+_HANDLER_VERSION: Final = 2
 _HANDLER_QUEUE: Final = 3
 
 
@@ -39,14 +39,14 @@ class FairHeap:
         self._top: list[QueueKey] = []  # each handler's first queue, plus stale keys
         self._by_handler: dict[str, list[HandlerKey]] = {}
 
-    def push(self, level: int, queued_s: float, stamp: int, queue: HandlerQueue) -> None:
+    def push(self, level: int, queued_at_s: float, version: int, queue: HandlerQueue) -> None:
         """Add a key for the queue. It also enters the top-level heap if it is now the first of its handler."""
         handler_heap = self._by_handler.get(queue.handler)
         if handler_heap is None:
             handler_heap = self._by_handler[queue.handler] = []
-        heappush(handler_heap, (level, queued_s, stamp, queue))
-        if handler_heap[0][_HANDLER_STAMP] == stamp:
-            heappush(self._top, (level, self._served_s[queue.handler], queued_s, stamp, queue))
+        heappush(handler_heap, (level, queued_at_s, version, queue))
+        if handler_heap[0][_HANDLER_VERSION] == version:
+            heappush(self._top, (level, self._served_s[queue.handler], queued_at_s, version, queue))
 
     def best(self, is_eligible: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
         """Return the key of the next queue, skipping any queue that `is_eligible` rejects."""
@@ -54,13 +54,13 @@ class FairHeap:
         while heap:
             key = heap[0]
             queue = key[QUEUE]
-            if key[STAMP] != queue.stamp:
+            if key[VERSION] != queue.key_version:
                 heappop(heap)
                 self._promote(queue.handler)
                 continue
             served_s = self._served_s[queue.handler]
             if served_s != key[SERVED_S]:
-                heapreplace(heap, (key[LEVEL], served_s, key[QUEUED_S], key[STAMP], queue))
+                heapreplace(heap, (key[LEVEL], served_s, key[QUEUED_AT_S], key[VERSION], queue))
                 continue
             if is_eligible is None or is_eligible(queue):
                 return key
@@ -71,7 +71,7 @@ class FairHeap:
     def remove(self, queue: HandlerQueue) -> None:
         """Remove all keys of a queue immediately, rather than lazily.
 
-        Each `LaneQueue` numbers its stamps separately. If the queue moves to another one, its new stamp could equal
+        Each `LaneQueue` counts versions separately. If the queue moves to another one, its new version could equal
         that of a key left behind here, which would make that key valid again.
         """
         handler_heap = [key for key in self._by_handler.get(queue.handler, ()) if key[_HANDLER_QUEUE] is not queue]
@@ -83,26 +83,26 @@ class FairHeap:
 
     def refresh(self, level_of: Callable[[HandlerQueue], int]) -> None:
         """Rebuild the heaps with current levels and served seconds."""
-        keys = [(level_of(queue), queued_s, stamp, queue) for _, _, queued_s, stamp, queue in self._keys()]
+        keys = [(level_of(queue), queued_at_s, version, queue) for _, _, queued_at_s, version, queue in self._keys()]
         self._by_handler.clear()
         self._top.clear()
-        for level, queued_s, stamp, queue in keys:
-            self.push(level, queued_s, stamp, queue)
+        for level, queued_at_s, version, queue in keys:
+            self.push(level, queued_at_s, version, queue)
 
     def _promote(self, handler: str) -> None:
         """Push the handler's first queue onto the top-level heap."""
         handler_heap = self._by_handler.get(handler)
-        while handler_heap and handler_heap[0][_HANDLER_STAMP] != handler_heap[0][_HANDLER_QUEUE].stamp:
+        while handler_heap and handler_heap[0][_HANDLER_VERSION] != handler_heap[0][_HANDLER_QUEUE].key_version:
             heappop(handler_heap)
         if handler_heap:
-            level, queued_s, stamp, queue = handler_heap[0]
-            heappush(self._top, (level, self._served_s[handler], queued_s, stamp, queue))
+            level, queued_at_s, version, queue = handler_heap[0]
+            heappush(self._top, (level, self._served_s[handler], queued_at_s, version, queue))
         else:
             self._by_handler.pop(handler, None)
 
     def _keys(self) -> Iterator[QueueKey]:
         """Yield the key of every queue, with current served seconds but possibly an outdated level."""
         for handler, handler_heap in self._by_handler.items():
-            for level, queued_s, stamp, queue in handler_heap:
-                if stamp == queue.stamp:
-                    yield level, self._served_s[handler], queued_s, stamp, queue
+            for level, queued_at_s, version, queue in handler_heap:
+                if version == queue.key_version:
+                    yield level, self._served_s[handler], queued_at_s, version, queue

@@ -37,16 +37,16 @@ _ARGUMENTS = itemgetter(Task._fields.index("arguments"))
 
 @dataclass(slots=True, eq=False)
 class Chunk:
-    """Tasks that were queued at the same time, `queued_s`. Those before `next_index` have been taken."""
+    """Tasks that were queued at the same time, `queued_at_s`. Those before `next_index` have been taken."""
 
     tasks: list[Task]
-    queued_s: float
+    queued_at_s: float
     next_index: int = 0
 
 
 @dataclass(slots=True, eq=False)
 class HandlerQueue:
-    """The queue of one handler and kind. Its `LaneQueue` maintains `stamp` and the flags.
+    """The queue of one handler and kind. Its `LaneQueue` maintains `key_version` and the flags.
 
     Attributes:
         alone: This queue holds isolated tasks. Those of an ordinary handler each get a process to themselves. Those of
@@ -56,16 +56,16 @@ class HandlerQueue:
         is_unknown: Too few runs have been measured to rule out that the tasks are long.
         is_blocked: The handler is paused or at a limit, so the queue is skipped.
         queued: Number of tasks in all levels.
-        stamp: Version of its current entry in the heap that orders the lane's queues, or 0 if it has none.
+        key_version: Version of its current entry in the heap that orders the lane's queues, or 0 if it has none.
         running: Number of its tasks that have been sent to runners and have not ended. Tasks in `Form.PROCESS` runners
             are not counted.
         limit: The adaptive concurrency limit for `running`.
         batches: Number of its batches in runners of any form.
-        used_s: When it was last used. A queue that stays empty and unused is removed.
+        last_used_at_s: When it was last used. A queue that stays empty and unused is removed.
         batching: The size and wait time of a batch handler's calls, or `None` for other handlers.
         is_gathering: Its tasks are waiting for their batch to fill. `gather` updates this flag.
-        has_waited: The next batch starts without gathering. `Backlog.trim` sets this when it removes surplus tasks from
-            the queue, so that the wait does not start over.
+        skips_gathering: The next batch starts without gathering. `Backlog.trim` sets this when it removes surplus tasks
+            from the queue, so that the wait does not start over.
     """
 
     handler: str
@@ -77,41 +77,41 @@ class HandlerQueue:
     is_blocked: bool = False
     levels: tuple[deque[Chunk], ...] = field(default_factory=lambda: tuple(deque() for _ in Level))
     queued: int = 0
-    stamp: int = 0
+    key_version: int = 0
     running: int = 0
     batches: int = 0
     limit: int = UNLIMITED
-    used_s: float = 0.0
+    last_used_at_s: float = 0.0
     batching: Batch | None = None
     is_gathering: bool = False
-    has_waited: bool = False
+    skips_gathering: bool = False
 
     def add(self, tasks: list[Task], level: int, now: float) -> None:
         chunks = self.levels[level]
         self.queued += len(tasks)
         if chunks:
             last = chunks[-1]
-            if now - last.queued_s < SAME_MOMENT_S and len(last.tasks) < CHUNK_TASKS_MAX:
+            if now - last.queued_at_s < SAME_MOMENT_S and len(last.tasks) < CHUNK_TASKS_MAX:
                 last.tasks += tasks
                 return
         chunks.append(Chunk(tasks, now))
 
-    def put_back(self, tasks: list[Task], level: int, queued_s: float) -> None:
+    def put_back(self, tasks: list[Task], level: int, queued_at_s: float) -> None:
         """Requeue tasks behind older chunks and ahead of chunks that were queued at the same time."""
         chunks = self.levels[level]
         self.queued += len(tasks)
         index = 0
-        while index < len(chunks) and chunks[index].queued_s < queued_s:
+        while index < len(chunks) and chunks[index].queued_at_s < queued_at_s:
             index += 1
-        chunks.insert(index, Chunk(tasks, queued_s))
+        chunks.insert(index, Chunk(tasks, queued_at_s))
 
     def head(self, now: float, age_s: float) -> tuple[int, float, int]:
         """Return `(aged level, queued at, original level)` for the next task. The queue must not be empty."""
         best: tuple[int, float, int] | None = None
         for level, chunks in enumerate(self.levels):
             if chunks:
-                queued_s = chunks[0].queued_s
-                key = (max(0, level - int((now - queued_s) / age_s)), queued_s, level)
+                queued_at_s = chunks[0].queued_at_s
+                key = (max(0, level - int((now - queued_at_s) / age_s)), queued_at_s, level)
                 if best is None or key < best:
                     best = key
         assert best is not None, "head of an empty queue"
@@ -121,7 +121,7 @@ class HandlerQueue:
     def stored_s(self) -> float:
         """The earliest `Task.stored_s` among the first tasks of the levels, or 0 if it is unknown.
 
-        That is when a task was first stored, outside the executor. `queued_s` is when it entered this queue.
+        That is when a task was first stored, outside the executor. `queued_at_s` is when it entered this queue.
         """
         heads = (chunks[0].tasks[chunks[0].next_index].stored_s for chunks in self.levels if chunks)
         return min(filter(None, heads), default=0.0)
@@ -129,9 +129,9 @@ class HandlerQueue:
     @property
     def gathers_until_s(self) -> float:
         """The time at which a batch that is not full starts anyway, or 0 if there is no reason to wait."""
-        if self.batching is None or self.alone or self.has_waited or not 0 < self.queued < self.batching.size:
+        if self.batching is None or self.alone or self.skips_gathering or not 0 < self.queued < self.batching.size:
             return 0.0
-        return min(chunks[0].queued_s for chunks in self.levels if chunks) + self.batching.wait_s
+        return min(chunks[0].queued_at_s for chunks in self.levels if chunks) + self.batching.wait_s
 
     def gather(self, now: float) -> None:
         """Update `is_gathering` for the current time."""
@@ -144,18 +144,18 @@ class HandlerQueue:
         """
         chunks = self.levels[level]
         first = chunks[0]
-        queued_s = first.queued_s
+        queued_at_s = first.queued_at_s
         if self.batching is not None:
-            return self._take_call(self.batching, level), queued_s
+            return self._take_call(self.batching, level), queued_at_s
         batch = self._take_from_first_chunk(chunks, tasks_max)
         while len(batch) < tasks_max and chunks:
             batch += self._take_from_first_chunk(chunks, tasks_max - len(batch))
         self.queued -= len(batch)
         if len(batch) > 1 and sum(map(len, map(_ARGUMENTS, batch))) > BATCH_BYTES_MAX:
             kept_count = _count_within(batch, BATCH_BYTES_MAX)
-            self.put_back(batch[kept_count:], level, queued_s)
+            self.put_back(batch[kept_count:], level, queued_at_s)
             batch = batch[:kept_count]
-        return batch, queued_s
+        return batch, queued_at_s
 
     def _take_call(self, batching: Batch, level: int) -> list[Task]:
         """Take the tasks for one call of a batch handler: first from `level`, and then from the other levels."""
@@ -176,8 +176,8 @@ class HandlerQueue:
                 kept_count,
             )
         if kept_count < len(tasks):
-            self.put_back(tasks[kept_count:], level, first.queued_s)
-        self.has_waited = False
+            self.put_back(tasks[kept_count:], level, first.queued_at_s)
+        self.skips_gathering = False
         return tasks[:kept_count]
 
     @staticmethod
@@ -210,7 +210,7 @@ class HandlerQueue:
     def clear(self) -> list[tuple[float, Task]]:
         """Remove all tasks, and return them as `(queued at, task)` pairs."""
         found = [
-            (chunk.queued_s, task)
+            (chunk.queued_at_s, task)
             for chunks in self.levels
             for chunk in chunks
             for task in chunk.tasks[chunk.next_index :]

@@ -27,7 +27,7 @@ class HandlerUse:
         limit: The lower of the operator's and the declared concurrency limit.
         has_blocked_queue: At least one of its queues has been set aside until the handler may start tasks again.
         rate: Task starts per second, or `None` without a rate limit.
-        filled_s: When tokens were last added, or 0 if never.
+        refilled_at_s: When tokens were last added, or 0 if never.
         queues: The handler's queues. Subsets of its tasks that are measured separately each have their own.
     """
 
@@ -38,7 +38,7 @@ class HandlerUse:
     has_blocked_queue: bool = False
     rate: float | None = None
     tokens: float = 1.0  # in the rate limit's bucket
-    filled_s: float = 0.0
+    refilled_at_s: float = 0.0
     # A list rather than a set, to keep scheduling deterministic.
     queues: list[HandlerQueue] = field(default_factory=list)
 
@@ -64,9 +64,11 @@ class HandlerUse:
         if self.rate is not None:
             bucket_size = max(1.0, self.rate * BURST_S)
             self.tokens = (
-                min(bucket_size, self.tokens + self.rate * (now - self.filled_s)) if self.filled_s else bucket_size
+                min(bucket_size, self.tokens + self.rate * (now - self.refilled_at_s))
+                if self.refilled_at_s
+                else bucket_size
             )
-        self.filled_s = now
+        self.refilled_at_s = now
 
     def began(self, queue: HandlerQueue, form: Form, tasks: int) -> None:
         """Record that a batch of `tasks` tasks has been sent to a worker."""

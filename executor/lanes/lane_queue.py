@@ -11,8 +11,8 @@ seconds that any handler had when it was chosen. A handler that was idle is move
 cannot make up for its idle time at the expense of the others.
 
 The queues are ordered in heaps (`fair_heap.py`). An entry in a heap is called a *key*. When a queue's position changes,
-its old key is not removed. Instead, the queue and its new key get a new `stamp`, a version number, and the heap skips
-keys with an outdated stamp. Setting a queue's stamp to 0 invalidates all of its keys.
+its old key is not removed. Instead, the queue and its new key get a new version number, and the heap skips keys
+with an outdated version. Setting a queue's `key_version` to 0 invalidates all of its keys.
 
 A handler is *unknown* until it has been measured. Its tasks could turn out to be long, so only some of the worker slots
 may run them. Unknown handlers therefore have a separate heap, so that the caller can choose among them separately.
@@ -41,12 +41,12 @@ class LaneQueue:
         self.blocked = 0
         self.age_s = AGE_S_MIN  # the wait after which a task rises one level
         self.median_wait_s = 0.0
-        self.taken_s = 0.0  # when a batch was last taken
+        self.last_taken_at_s = 0.0
         self._served_s: dict[str, float] = {}
         self._known, self._unknown = FairHeap(self._served_s), FairHeap(self._served_s)
         self._active: dict[str, int] = {}  # handler -> number of its non-empty queues
         self._clock_s = 0.0  # the virtual clock
-        self._stamp = 0  # the last stamp that was given out
+        self._last_key_version = 0
         self._waits: deque[float] = deque(maxlen=WAITS_KEPT)
 
     @property
@@ -63,10 +63,10 @@ class LaneQueue:
         if is_new_head:
             self._push_key(queue, now)
 
-    def put_back(self, queue: HandlerQueue, tasks: list[Task], level: int, queued_s: float, now: float) -> None:
-        """Requeue tasks that were taken but never started. `queued_s` is the time at which they were first queued."""
+    def put_back(self, queue: HandlerQueue, tasks: list[Task], level: int, queued_at_s: float, now: float) -> None:
+        """Requeue tasks that were taken but never started. `queued_at_s` is when they were first queued."""
         queued_before = queue.queued
-        queue.put_back(tasks, level, queued_s)
+        queue.put_back(tasks, level, queued_at_s)
         self._grown(queue, queued_before)
         self._push_key(queue, now)
 
@@ -78,7 +78,7 @@ class LaneQueue:
 
     def leave(self, queue: HandlerQueue) -> None:
         """Remove a whole queue that is moving to another lane or is about to be cleared."""
-        queue.stamp = 0
+        queue.key_version = 0
         for heap in (self._known, self._unknown):
             heap.remove(queue)
         self._shrunk(queue, queue.queued, is_empty=True)
@@ -90,17 +90,17 @@ class LaneQueue:
     def take(self, queue: HandlerQueue, tasks_max: int, now: float) -> tuple[list[Task], float]:
         """Take a batch from the queue. Return it and the time at which its oldest task was queued."""
         # Aging decides which task is next, but the task is still stored under the level at which it was added.
-        _aged_level, _queued_s, original_level = queue.head(now, self.age_s)
-        tasks, queued_s = queue.take(original_level, tasks_max)
+        _aged_level, _queued_at_s, original_level = queue.head(now, self.age_s)
+        tasks, queued_at_s = queue.take(original_level, tasks_max)
         self._shrunk(queue, len(tasks), is_empty=queue.queued == 0)
-        self._waits.append(now - queued_s)
-        self.taken_s = now
+        self._waits.append(now - queued_at_s)
+        self.last_taken_at_s = now
         served_s = self._served_s[queue.handler]
         if served_s > self._clock_s:
             self._clock_s = served_s
-        queue.used_s = now
+        queue.last_used_at_s = now
         self._push_key(queue, now)
-        return tasks, queued_s
+        return tasks, queued_at_s
 
     def charge(self, handler: str, work_s: float) -> None:
         """Add to a handler's served seconds. A negative value corrects an earlier overestimate."""
@@ -120,7 +120,7 @@ class LaneQueue:
         """Set a queue aside while its handler may not start tasks."""
         if not queue.is_blocked:
             queue.is_blocked = True
-            queue.stamp = 0
+            queue.key_version = 0
             self.blocked += queue.queued
 
     def unblock(self, queue: HandlerQueue, now: float) -> None:
@@ -178,10 +178,10 @@ class LaneQueue:
     def _push_key(self, queue: HandlerQueue, now: float) -> None:
         """Invalidate the queue's key in the heap, and push a new one if the queue can start a task."""
         if queue.queued == 0 or queue.is_blocked:
-            queue.stamp = 0
+            queue.key_version = 0
             return
-        self._stamp += 1
-        queue.stamp = self._stamp
-        aged_level, queued_s, _original_level = queue.head(now, self.age_s)
+        self._last_key_version += 1
+        queue.key_version = self._last_key_version
+        aged_level, queued_at_s, _original_level = queue.head(now, self.age_s)
         heap = self._unknown if queue.is_unknown else self._known
-        heap.push(aged_level, queued_s, self._stamp, queue)
+        heap.push(aged_level, queued_at_s, self._last_key_version, queue)

@@ -180,7 +180,7 @@ class Pool:
             if runner.state is RunnerState.READY:
                 free = runner.slots - len(runner.batches)
                 if free > 0:
-                    key = (runner.is_long == is_long, free)  # `runner.is_long` means that it has been reniced
+                    key = (runner.is_reniced == is_long, free)
                     if best is None or key > best_key:
                         best, best_key = runner, key
         return best
@@ -189,7 +189,7 @@ class Pool:
         """Return the least loaded ready runner that has only brief batches and room to queue another."""
         best: RunnerLoad | None = None
         for runner in self.runners.values():
-            if runner.state is RunnerState.READY and runner.not_brief == 0:  # all of its batches are brief
+            if runner.state is RunnerState.READY and runner.slow_batches == 0:  # all of its batches are brief
                 count = len(runner.batches)
                 # The last comparison is of batches per slot, cross-multiplied to avoid a division.
                 if 0 < count < BATCHES_PER_SLOT_MAX * runner.slots and (

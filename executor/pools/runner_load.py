@@ -44,7 +44,7 @@ class Batch:
 
     Attributes:
         tasks: The tasks. One that has ended is replaced by `None`, unless the whole batch ended together.
-        queued_s: When the oldest task was queued.
+        queued_at_s: When the oldest task was queued.
         sent_s: When the batch was sent.
         estimate_s: The run time that fair scheduling has so far charged to the handler for this batch.
         is_long: The tasks were classed as long when they were sent, or have since turned out to be long.
@@ -56,7 +56,7 @@ class Batch:
         load: The amount that the batch currently adds to the total loads of its handler and its lane.
         pool_load: The amount that it adds to the total of its pool of runners: `load`, or 0 if the batch is long,
             unknown or lent.
-        began_s: When the batch is assumed to have started: when it was sent, or when the batch ahead of it ended.
+        started_at_s: When the batch is assumed to have started: when it was sent, or when the batch ahead of it ended.
         left: Number of tasks that have not ended.
         form: The type of runner (process, threads or event loop) that the queue used when the batch was sent.
         lane: The class of the tasks (short or long, CPU-bound or I/O-bound) when the batch was sent.
@@ -66,7 +66,7 @@ class Batch:
     first: int
     tasks: list[Task | None]
     queue: HandlerQueue
-    queued_s: float
+    queued_at_s: float
     sent_s: float
     estimate_s: float
     is_long: bool
@@ -77,14 +77,14 @@ class Batch:
     task_load: int = SLOT
     load: int = 0
     pool_load: int = 0
-    began_s: float = field(init=False)
+    started_at_s: float = field(init=False)
     left: int = field(init=False)
     form: Form = field(init=False)
     lane: Lane = field(init=False)
     is_call: bool = field(init=False)
 
     def __post_init__(self) -> None:
-        self.began_s, self.left = self.sent_s, len(self.tasks)
+        self.started_at_s, self.left = self.sent_s, len(self.tasks)
         self.form, self.lane = self.queue.form, self.queue.lane
         self.is_call = self.queue.batching is not None
 
@@ -105,7 +105,7 @@ class RunnerLoad:
         number: The runner's ID.
         slots: Number of batches that can run concurrently. If the runner has only brief batches, one more batch per
             slot may be queued behind them.
-        not_brief: Number of its batches that are not brief.
+        slow_batches: Number of its batches that are not brief.
         last_ended: The batch that ended last. If the runner then dies unexpectedly, fair scheduling penalizes that
             batch's handler.
         rss_start_bytes: Resident memory at its first heartbeat, from which growth is measured.
@@ -117,10 +117,10 @@ class RunnerLoad:
     slots: int
     started_s: float
     state: RunnerState = RunnerState.STARTING
-    is_long: bool = False  # its CPU priority has been lowered for long tasks, which cannot be undone
+    is_reniced: bool = False  # its CPU priority has been lowered for long tasks, which cannot be undone
     batches: list[Batch] = field(default_factory=list)
-    firsts: list[int] = field(default_factory=list)  # each batch's first task number, for binary search
-    not_brief: int = 0
+    first_numbers: list[int] = field(default_factory=list)  # each batch's first task number, for binary search
+    slow_batches: int = 0
     last_ended: Batch | None = None
     rss_bytes: int = 0
     rss_start_bytes: int = 0
@@ -137,21 +137,21 @@ class RunnerLoad:
 
     def add(self, batch: Batch) -> None:
         self.batches.append(batch)
-        self.firsts.append(batch.first)
+        self.first_numbers.append(batch.first)
         if not batch.is_brief:
-            self.not_brief += 1
+            self.slow_batches += 1
 
     def remove(self, batch: Batch) -> None:
         index = self.batches.index(batch)
-        del self.batches[index], self.firsts[index]
+        del self.batches[index], self.first_numbers[index]
         if not batch.is_brief:
-            self.not_brief -= 1
+            self.slow_batches -= 1
 
     def mark_slow(self, batch: Batch) -> None:
         """Mark a batch as slower than expected, so that nothing more is sent behind it."""
         if batch.is_brief:
             batch.is_brief = False
-            self.not_brief += 1
+            self.slow_batches += 1
 
     def tasks(self) -> Iterator[tuple[int, Task]]:
         """Yield `(number, task)` for all unfinished tasks, in ascending order."""
@@ -162,14 +162,14 @@ class RunnerLoad:
 
     def find(self, number: int) -> Batch | None:
         """Return the batch that contains this task number, or `None` if there is no such unfinished task."""
-        index = bisect_right(self.firsts, number) - 1
+        index = bisect_right(self.first_numbers, number) - 1
         if index < 0:
             return None
         batch = self.batches[index]
         offset = number - batch.first
         return batch if offset < len(batch.tasks) and batch.tasks[offset] is not None else None
 
-    def close(self, numbers: Sequence[int]) -> list[tuple[Batch | None, list[Task | None], bool]]:
+    def mark_ended(self, numbers: Sequence[int]) -> list[tuple[Batch | None, list[Task | None], bool]]:
         """Mark the tasks with these numbers as ended, and return them in groups, in the order of `numbers`.
 
         Each group is `(batch, tasks, is_batch_over)`. A batch that is over stays listed until `remove` is called. An

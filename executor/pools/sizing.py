@@ -61,7 +61,7 @@ class Sizing:
             pool.form, pool.slots_per_runner
         )
         self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
-        self.probe_s = 0.0  # how long threads wait for the GIL, according to the latest heartbeat of a runner
+        self.gil_wait_s = 0.0  # according to the latest heartbeat of a runner
         # Decaying sums over recent runs: their number, CPU time and blocked time.
         self._tasks = 0.0
         self._cpu_s = 0.0
@@ -98,7 +98,7 @@ class Sizing:
         return self._pool.processes if self._is_process_pool else self._pool.slots_per_runner
 
     @property
-    def goetz(self) -> int | None:
+    def goetz_width(self) -> int | None:
         """The width that Goetz's formula gives for the recent tasks, or `None` if there were too few."""
         is_enough = self._cpu_s + self._blocked_s >= GOETZ_WORK_S
         if self._tasks < (GOETZ_LONG_TASKS if is_enough else GOETZ_TASKS):
@@ -197,20 +197,20 @@ class Sizing:
 
     def _grow(self, lane: Lane, now: float) -> list[tuple[str, str]]:
         """Widen the pool by the first rule that applies: Goetz's estimate, a tenth if tasks wait, or one if starved."""
-        pool, goetz, width = self._pool, self.goetz, self._width
+        pool, goetz_width, width = self._pool, self.goetz_width, self._width
         if width >= self.width_max or (self._is_process_pool and not pool.may_add_processes):
             return []
-        if goetz is not None and width < goetz:
+        if goetz_width is not None and width < goetz_width:
             ratio = self._blocked_s / max(self._cpu_s, 1e-9)
             return [
                 self._set_width(
-                    goetz, f"tasks are queued, and runs spend {ratio:.1f} times as long blocked as computing"
+                    goetz_width, f"tasks are queued, and runs spend {ratio:.1f} times as long blocked as computing"
                 )
             ]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
         backlog_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0  # time to clear it
-        since_last_start_s = now - queue.taken_s
+        since_last_start_s = now - queue.last_taken_at_s
         wait_s = max(queue.median_wait_s, since_last_start_s, backlog_s)
         if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._cpu_use < CPU_USE_HIGH:
             why = (
@@ -218,7 +218,7 @@ class Sizing:
                 f"{self._cpu_use:.0%} per core"
             )
             return [self._set_width(min(self.width_max, width + max(1, width // 10)), why)]
-        if since_last_start_s > STARVED_S and self.probe_s < GIL_WAIT_S_MAX:
+        if since_last_start_s > STARVED_S and self.gil_wait_s < GIL_WAIT_S_MAX:
             return [self._set_width(width + 1, f"no {lane} task could start for {since_last_start_s:.1f} s")]
         return []
 

@@ -10,9 +10,9 @@ A *runner* is a worker process. To *drain* it is to let it finish its tasks and 
 A pool has a base number of `slots`, of which `reserve` are kept for short tasks. It temporarily gets more: `spares`
 while long tasks occupy the reserve, and `lent` slots while running tasks wait for other tasks.
 
-A runner that gets a long task is *reniced* to a lower CPU priority (`is_long`), which cannot be undone. Short tasks
-need normal priority, so a `PROCESS` pool should have such a runner for each slot of the reserve, plus the extra one. If
-it has fewer, one idle reniced runner is replaced every 5 s.
+A runner that gets a long task is *reniced* to a lower CPU priority, which cannot be undone. Short tasks need normal
+priority, so a `PROCESS` pool should have such a runner for each slot of the reserve, plus the extra one. If it has
+fewer, one idle reniced runner is replaced every 5 s.
 
 Except for a source's default pool, a pool gets no runners until a handler needs its form (`is_wanted`). A pool without
 recent tasks (`is_used` is false) keeps one runner. Surplus runners are drained after a delay, reniced ones first.
@@ -69,8 +69,8 @@ class Staffing:
 
         The caller starts the replacement. This is rate-limited, because starting a process is expensive.
         """
-        niced = [runner for runner in _idle(alive) if runner.is_long]
-        normal_priority = sum(not runner.is_long for runner in alive)
+        niced = [runner for runner in _idle(alive) if runner.is_reniced]
+        normal_priority = sum(not runner.is_reniced for runner in alive)
         has_enough = normal_priority > pool.reserve  # one for each slot of the reserve, plus the extra runner
         if has_enough or not niced or now < pool.replace_niced_at_s:
             return False
@@ -90,7 +90,7 @@ class Staffing:
             pool.surplus_since_s = now
         idle = _idle(alive)
         if idle and now - pool.surplus_since_s >= SURPLUS_S:
-            runner = max(idle, key=lambda each: (each.is_long, each.number))
+            runner = max(idle, key=lambda each: (each.is_reniced, each.number))
             # Backdate the surplus, so that the next runner is drained after `SHED_EVERY_S` instead of `SURPLUS_S`.
             pool.surplus_since_s = now - SURPLUS_S + SHED_EVERY_S
             self.drain(runner, f"the pool has {len(alive)} {pool.form} runners, but needs {wanted}", now)

@@ -181,18 +181,18 @@ class Upkeep:
         return changed
 
     def heartbeat(
-        self, pool: Pool, runner: RunnerLoad, rss_bytes: int, probe_s: float, abandoned: int, now: float
+        self, pool: Pool, runner: RunnerLoad, rss_bytes: int, gil_wait_s: float, abandoned: int, now: float
     ) -> None:
         """Record a runner's heartbeat, and drain it if its memory has grown or it has abandoned too many threads.
 
-        `probe_s` is how long its threads wait for the GIL. `abandoned` counts threads that could not be stopped.
+        `gil_wait_s` is how long its threads wait for the GIL. `abandoned` counts threads that could not be stopped.
         """
         if runner.rss_start_bytes == 0:
             runner.rss_start_bytes = rss_bytes
         runner.rss_bytes = rss_bytes
         sizing = self._sizings.get(pool)
         if sizing is not None:
-            sizing.probe_s = probe_s
+            sizing.gil_wait_s = gil_wait_s
         grown_bytes = rss_bytes - runner.rss_start_bytes
         allowed_bytes = self._growth_bytes.get(pool.source, RSS_GROWTH_BYTES_MAX)
         if grown_bytes > allowed_bytes and runner.is_alive:
@@ -239,10 +239,10 @@ class Upkeep:
             decision = "replace" if wait_s is None else f"replace in {wait_s:.1f} s"
             self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "the runner exited")
 
-    def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
+    def update_pressure(self, memory_share: float, cpu_pressure: float, now: float) -> None:
         """Apply new readings of memory use and CPU pressure, and log the resulting decisions."""
         long_slots = max((pool.long_slots for pool in self._process_pools), default=1)
-        for decision, why in self.pressure.gauges(memory_share, cpu_pressure, long_slots, now):
+        for decision, why in self.pressure.update(memory_share, cpu_pressure, long_slots, now):
             self._log.note(now, "node", decision, why)
 
     # Periodic work.
@@ -262,7 +262,7 @@ class Upkeep:
         self.activate_needed_pools()
         for pool in self.pools.values():
             # `arrivals` measures, over successive time windows, how fast short and long work arrives.
-            has_window_ended = pool.arrivals.turn(now)
+            has_window_ended = pool.arrivals.update_rates(now)
             if has_window_ended:
                 self._reserve(pool, now)
                 # It sees only the tasks that the executor has accepted. Add the backlog that still waits outside the

@@ -101,8 +101,8 @@ class RemoteRunner(Runner):
 
     def drain(self, now: float) -> None:
         """Ask the worker to finish its tasks and disconnect. If it reconnects afterward, it is a new runner."""
-        if self.draining_s is None:
-            self.draining_s = now
+        if self.drain_started_at_s is None:
+            self.drain_started_at_s = now
             self._put(lambda: pb.ToWorker(drain=pb.Drain()))
 
     def hold(self, lease: int, until_s: float) -> None:
@@ -119,9 +119,9 @@ class RemoteRunner(Runner):
             self._give_up(why.number, why.status, why.why)
         elif self.killed is None:
             self.killed = why
-            self.end()
+            self.kill_as_crash()
 
-    def end(self) -> None:
+    def kill_as_crash(self) -> None:
         """End the session and close the stream. Unlike `kill`, this records no reason."""
         self.session.end()
         self._stream.close(self.how_it_ended)
@@ -148,13 +148,13 @@ class RemoteRunner(Runner):
         if self.session.is_stuck:
             why = "all of the worker's slots are occupied by tasks that do not stop"
             self.kill(KillReason(number=None, status=Status.LOST, why=why))
-        is_grace_over = self.draining_s is not None and now - self.draining_s > DISCONNECT_GRACE_S
+        is_grace_over = self.drain_started_at_s is not None and now - self.drain_started_at_s > DISCONNECT_GRACE_S
         if is_grace_over and not self.session.open_numbers:
-            self.end()
+            self.kill_as_crash()
         if self.session.update_state(now) is not previous_state:  # the worker now counts as disconnected or gone
             self._stream.close("the worker sent no message for too long")
 
-    def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
+    def final_statuses(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """Return a final status for each task that has no result after the worker is gone.
 
         All of them count as started, because the worker's progress is unknown.
@@ -167,7 +167,7 @@ class RemoteRunner(Runner):
         return "the worker disconnected and did not reconnect in time" if self.killed is None else self.killed.why
 
     def close(self) -> None:
-        self.end()
+        self.kill_as_crash()
 
     # Messages from the worker.
 
@@ -186,14 +186,14 @@ class RemoteRunner(Runner):
         cancelled = self._cancelled & (self.session.open_numbers | self.session.given_up)
         if cancelled:
             self._put(lambda: pb.ToWorker(cancel=pb.TaskNumbers(numbers=sorted(cancelled))))
-        if self.draining_s is not None:
+        if self.drain_started_at_s is not None:
             self._put(lambda: pb.ToWorker(drain=pb.Drain()))
 
     def stream_ended(self, stream: WorkerStream, now: float) -> None:
         """Record a disconnection, unless the stream has already been replaced."""
         if stream is self._stream:
             self.session.disconnected(now)
-            if self.draining_s is not None and not self.session.open_numbers:
+            if self.drain_started_at_s is not None and not self.session.open_numbers:
                 self.session.end()
 
     def receive(self, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:

@@ -101,7 +101,7 @@ class RemoteWorkers:
         """Do the periodic checks: release sources that have no workers left, and apply each worker's timeouts."""
         for source in [source for source in self._possibly_empty_sources if not self._has_runner(source)]:
             self._possibly_empty_sources.discard(source)
-            self._sources.emptied(source, now)
+            self._sources.last_runner_left(source, now)
         for runner in tuple(self._runners.values()):
             runner.check_timeouts(now)
             self._apply_session_state(runner, now)

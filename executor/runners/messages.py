@@ -100,13 +100,13 @@ class Heartbeat:
 
     Attributes:
         rss_bytes: Its resident memory.
-        probe_s: How long one of its threads had to wait for the GIL after a short sleep.
+        gil_wait_s: How long one of its threads had to wait for the GIL after a short sleep.
         stuck: The number of the task that blocks its event loop, or 0.
         abandoned: The count of abandoned tasks that are still running.
     """
 
     rss_bytes: int
-    probe_s: float
+    gil_wait_s: float
     stuck: int
     abandoned: int
 
@@ -152,8 +152,8 @@ def parse_message(message: Message) -> RunnerMessage:
             return TasksDone(numbers=numbers, samples=samples)
         case ["ended", list(rows)] if all(map(_is_row, rows)):
             return TasksEnded(rows=rows)
-        case ["beat", int(rss_bytes), float(probe_s), int(stuck), int(abandoned)] if isfinite(probe_s):
-            return Heartbeat(rss_bytes=rss_bytes, probe_s=probe_s, stuck=stuck, abandoned=abandoned)
+        case ["beat", int(rss_bytes), float(gil_wait_s), int(stuck), int(abandoned)] if isfinite(gil_wait_s):
+            return Heartbeat(rss_bytes=rss_bytes, gil_wait_s=gil_wait_s, stuck=stuck, abandoned=abandoned)
         case ["abandoned", list(rows)] if all(map(_is_row, rows)):
             return TasksAbandoned(rows=rows)
         case ["stopped", list(numbers)] if _are_numbers(numbers):

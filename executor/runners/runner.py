@@ -5,8 +5,8 @@ run concurrently. Its tasks are numbered in the order in which they are sent, an
 that number.
 
 A runner receives tasks once it is ready. It exits when it has been *drained* (asked to finish its tasks and stop), when
-it is killed, or when it crashes. The executor then calls `settle` to learn what became of the tasks that have no
-outcome yet, and `close` to release the runner's resources.
+it is killed, or when it crashes. The executor then calls `final_statuses` to learn what became of the tasks that have
+no outcome yet, and `close` to release the runner's resources.
 
 Only the thread of the executor's main loop uses runners.
 """
@@ -41,11 +41,11 @@ class Runner(ABC):
         self.killed: KillReason | None = None  # the reason of the first `kill`
         self.code: int | None = None  # exit code
 
-        # These four are timestamps on the monotonic clock, not durations.
-        self.draining_s: float | None = None  # when it started to drain
-        self.busy_s = float("-inf")  # when it was last seen to have tasks while draining
-        self.closed_s: float | None = None  # when one of its sockets was found closed
-        self.gone_s: float | None = None  # when its exit was detected
+        # Times on the monotonic clock.
+        self.drain_started_at_s: float | None = None
+        self.last_busy_at_s = float("-inf")  # when it was last seen to have tasks while draining
+        self.socket_closed_at_s: float | None = None
+        self.exit_seen_at_s: float | None = None
 
     @property
     @abstractmethod
@@ -81,13 +81,13 @@ class Runner(ABC):
 
     @abstractmethod
     def kill(self, why: KillReason) -> None:
-        """Kill the runner, and record the reason for `settle`.
+        """Kill the runner, and record the reason for `final_statuses`.
 
         `why` names the task that is responsible, if any. The runner's other tasks are not blamed for its exit.
         """
 
     @abstractmethod
-    def end(self) -> None:
+    def kill_as_crash(self) -> None:
         """Kill the runner as if it had crashed.
 
         Unlike `kill`, this records no reason, so its running tasks count as having died.
@@ -98,7 +98,7 @@ class Runner(ABC):
         """Return the number and monotonic start time of each running task."""
 
     @abstractmethod
-    def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
+    def final_statuses(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """Return `(number, status)` for the `unanswered` tasks: those for which the runner reported no outcome.
 
         Call this after the runner's exit, once all its messages have been read.

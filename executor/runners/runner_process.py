@@ -69,7 +69,7 @@ class RunnerProcess(Runner):
             kill_process(self.pid, self.pidfd)
             raise
         if self.killed is not None:  # `kill` was called before the fork
-            self.end()
+            self.kill_as_crash()
 
     @property
     def is_alive(self) -> bool:
@@ -98,8 +98,8 @@ class RunnerProcess(Runner):
 
     def drain(self, now: float) -> None:
         """Ask the process to finish its tasks and exit."""
-        if self.draining_s is None:
-            self.draining_s = now
+        if self.drain_started_at_s is None:
+            self.drain_started_at_s = now
             self._control(["drain"])
 
     def note_death(self, task: Task, *, is_timed_out: bool, why: str) -> None:
@@ -134,14 +134,14 @@ class RunnerProcess(Runner):
         """Record the reason and kill the process. Its exit is detected later, through the pidfd."""
         if self.killed is None:
             self.killed = why
-            self.end()
+            self.kill_as_crash()
 
-    def end(self) -> None:
+    def kill_as_crash(self) -> None:
         """Send SIGKILL without recording a reason. This does nothing before the process has been forked."""
         if self.pidfd >= 0:
             kill_process(self.pid, self.pidfd)
 
-    def settle(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
+    def final_statuses(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """After the exit, return a status for each task without a reported outcome, based on the slot table."""
         running = {number for number, _ in self.running()}
         if self.killed is None and self.table.was_killed_for_lease:

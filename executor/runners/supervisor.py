@@ -1,8 +1,8 @@
 """Starts the *runners* (worker processes and remote workers) of an executor, reads their messages and detects exits.
 
-`wait` collects messages from all runners in `received`, in order. `gone` returns an exited runner once all its messages
-have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through `leave`.
-A runner's `closed_s` is the time at which it closed a socket, and `gone_s` the time at which its exit was noticed.
+`wait` collects messages from all runners in `received`, in order. `take_exited` returns an exited runner once all its
+messages have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through
+`leave`.
 
 Worker processes are created by a helper process, the *fork server*. If it dies, it is replaced, and its pending fork
 requests are repeated.
@@ -97,7 +97,7 @@ class RunnerSupervisor:
         if self._server is not None:
             self._fork(runner, self._server, now)
 
-    def keep_fork_server(self, now: float) -> None:
+    def ensure_fork_server(self, now: float) -> None:
         """Start a fork server if there is none and the backoff has passed, and send it all pending fork requests."""
         if self._server is not None or now < self._next_start_s:
             return
@@ -111,7 +111,7 @@ class RunnerSupervisor:
         if self._last_will:
             self.last_will(self._last_will)
         for runner in tuple(self.runners.values()):
-            if isinstance(runner, RunnerProcess) and not runner.pid and runner.gone_s is None:
+            if isinstance(runner, RunnerProcess) and not runner.pid and runner.exit_seen_at_s is None:
                 self._fork(runner, server, now)
 
     def _fork(self, runner: RunnerProcess, server: ForkServerClient, now: float) -> None:
@@ -123,7 +123,8 @@ class RunnerSupervisor:
     def _not_forked(self, runner: RunnerProcess, why: str, now: float) -> None:
         """Treat a runner that could not be forked as one that has exited."""
         runner.refusal = f"the process could not be started: {why}"
-        runner.gone_s = now - EXIT_CODE_WAIT_S  # backdated, so that `gone` does not wait for an exit code
+        # Backdate the exit, so that `take_exited` does not wait for an exit code.
+        runner.exit_seen_at_s = now - EXIT_CODE_WAIT_S
         self._exiting.append(runner)
 
     def _back_off(self, now: float, why: str) -> None:
@@ -146,8 +147,8 @@ class RunnerSupervisor:
 
     def leave(self, runner: Runner, now: float) -> None:
         """Record that a remote runner has left and will send no more messages."""
-        if runner.gone_s is None:
-            runner.gone_s, runner.code = now, 0
+        if runner.exit_seen_at_s is None:
+            runner.exit_seen_at_s, runner.code = now, 0
             self._exiting.append(runner)
 
     # Receiving.
@@ -172,16 +173,16 @@ class RunnerSupervisor:
             if not channel.is_open:
                 self._selector.unregister(channel.socket)
                 self._writing.discard(channel)
-                if runner.closed_s is None:
-                    runner.closed_s = now
+                if runner.socket_closed_at_s is None:
+                    runner.socket_closed_at_s = now
                     self._exiting.append(runner)
 
     def _on_exit(self, runner: RunnerProcess, events: int, now: float) -> None:
         """Record an exit, which the runner's pidfd has signaled."""
         self._selector.unregister(runner.pidfd)
         # Kill it to be sure: without pidfd support, this event may mean only that the fork server has exited.
-        runner.end()
-        runner.gone_s = now
+        runner.kill_as_crash()
+        runner.exit_seen_at_s = now
         self._exiting.append(runner)
 
     def _on_fork_server(self, events: int, now: float) -> None:
@@ -218,7 +219,7 @@ class RunnerSupervisor:
 
     # Exits.
 
-    def gone(self, now: float) -> list[Runner]:
+    def take_exited(self, now: float) -> list[Runner]:
         """Remove and return the runners that have exited, with exit codes if known. The caller must close them."""
         if not self._exiting:
             return []
@@ -227,12 +228,12 @@ class RunnerSupervisor:
         for runner in self._exiting:
             if self.runners.get(runner.number) is not runner:
                 continue  # listed twice, and already removed
-            if runner.gone_s is None:
+            if runner.exit_seen_at_s is None:
                 # It has closed a socket but not exited yet. Kill it if that takes too long.
-                if runner.closed_s is not None and now - runner.closed_s > EXIT_AFTER_CLOSE_S:
-                    runner.end()
+                if runner.socket_closed_at_s is not None and now - runner.socket_closed_at_s > EXIT_AFTER_CLOSE_S:
+                    runner.kill_as_crash()
                 waiting[runner.number] = runner
-            elif runner.code is None and self._server is not None and now - runner.gone_s < EXIT_CODE_WAIT_S:
+            elif runner.code is None and self._server is not None and now - runner.exit_seen_at_s < EXIT_CODE_WAIT_S:
                 waiting[runner.number] = runner  # it has exited, and the fork server may still report the code
             else:
                 del self.runners[runner.number]
@@ -247,7 +248,7 @@ class RunnerSupervisor:
         return gone
 
     @property
-    def has_ending(self) -> bool:
+    def has_exiting_runners(self) -> bool:
         """Whether any runner has exited or is about to, in which case the caller should wait only briefly."""
         return bool(self._exiting)
 

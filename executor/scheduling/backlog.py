@@ -122,11 +122,11 @@ class Backlog:
         if mean_s is not None:
             self.lane_means[queue.lane].add(tasks, mean_s)
 
-    def put_back(self, tasks: list[Task], queued_s: float, now: float, *, alone: bool) -> None:
+    def put_back(self, tasks: list[Task], queued_at_s: float, now: float, *, alone: bool) -> None:
         """Requeue tasks of one batch, in their original order, that were sent but never started."""
         first = tasks[0]
         queue = self._queue(first.handler, first.kind, alone=alone, now=now)
-        self._lane(queue).put_back(queue, tasks, first.level, queued_s, now)
+        self._lane(queue).put_back(queue, tasks, first.level, queued_at_s, now)
         self._non_empty[queue] = None
 
     def waiting(self) -> Collection[HandlerQueue]:
@@ -143,7 +143,7 @@ class Backlog:
         position = count()
         # The tasks of a batch handler have already waited for their batch to fill, so let its next call start without
         # gathering. Otherwise the wait would start over after each trim, and other handlers would take the free slot.
-        queue.has_waited = queue.batching is not None
+        queue.skips_gathering = queue.batching is not None
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
     def withdraw(self, unwanted: Callable[[Task], bool], now: float) -> list[Task]:
@@ -369,8 +369,8 @@ class Backlog:
     def forget_idle(self, now: float) -> None:
         """Drop queues that have been idle for `QUEUE_IDLE_S`, and the `HandlerUse` of handlers without queues."""
         for key, queue in list(self._queues.items()):
-            # Keep a queue that `trim` has marked with `has_waited`, because a new queue would start gathering again.
-            if queue.queued == 0 and now - queue.used_s > QUEUE_IDLE_S and not queue.has_waited:
+            # Keep a queue that has `skips_gathering` set, because a new queue would start gathering again.
+            if queue.queued == 0 and now - queue.last_used_at_s > QUEUE_IDLE_S and not queue.skips_gathering:
                 usage = self.usage_by_handler[queue.handler]
                 # Drop nothing while the token bucket is empty: a new one would be full, and exceed the rate limit.
                 if usage.running == 0 and (usage.rate is None or usage.tokens >= 1):
@@ -403,7 +403,7 @@ class Backlog:
                 if usage.rate:
                     usage.fill(now)  # start with a full token bucket
             usage.queues.append(queue)
-        queue.used_s = now
+        queue.last_used_at_s = now
         return queue
 
     def _update_batching(self, queue: HandlerQueue) -> None:

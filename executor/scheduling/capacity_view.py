@@ -178,9 +178,9 @@ class CapacityView:
             if queue.queued <= tasks_max:
                 continue
             too_long_since_s = self._surplus_since_s[queue] = previous_since_s.get(queue, now)
-            _, next_task_queued_s, _ = queue.head(now, age_s=math.inf)
+            _, next_queued_at_s, _ = queue.head(now, age_s=math.inf)
             # The next task must also have waited for `SURPLUS_S`, so that a queue that moves quickly keeps its tasks.
-            if now - max(too_long_since_s, next_task_queued_s) >= SURPLUS_S:
+            if now - max(too_long_since_s, next_queued_at_s) >= SURPLUS_S:
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
 

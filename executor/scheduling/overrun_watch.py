@@ -60,8 +60,8 @@ class OverrunWatch:
             cutoff_s = self._labels.cutoff_s(batch.lane.resource)
             if not batch.is_long and running_s > OVERRUN_FACTOR * cutoff_s:
                 changes += self._overran(pool, runner, batch, running_s, now)
-            if batch.is_long and not runner.is_long and running_s > RENICE_AFTER_S and pool.form is Form.PROCESS:
-                runner.is_long = True  # marks the runner as reniced, so that this happens only once
+            if batch.is_long and not runner.is_reniced and running_s > RENICE_AFTER_S and pool.form is Form.PROCESS:
+                runner.is_reniced = True
                 self._out.append(Renice(runner=runner.number))
             if running_s > STUCK_S:
                 stuck.add(number)

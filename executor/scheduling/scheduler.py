@@ -104,7 +104,7 @@ class Scheduler:
         self._upkeep.add(source, is_warm=False)
         self._needs_staffing = True
 
-    def settle(self, now: float, unproven: Collection[str] | None = None) -> None:
+    def reassign_queues(self, now: float, unproven: Collection[str] | None = None) -> None:
         """Move each queue to its current pool, after handlers have changed their source or been removed.
 
         `unproven` lists the handlers whose new version may still be rolled back. Only a few of their tasks run at a
@@ -151,7 +151,7 @@ class Scheduler:
         if record.state is RunnerState.STARTING:
             record.state = RunnerState.READY
         pool.failed_starts, pool.start_at_s = 0, 0.0  # the source has loaded, so reset the restart backoff
-        self.settle(now)
+        self.reassign_queues(now)
         self._needs_staffing = True
 
     def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> None:
@@ -169,17 +169,17 @@ class Scheduler:
         self._needs_staffing = True
 
     def heartbeat(
-        self, runner: int, rss_bytes: int, probe_s: float, now: float, *, stuck: int = 0, abandoned: int = 0
+        self, runner: int, rss_bytes: int, gil_wait_s: float, now: float, *, stuck: int = 0, abandoned: int = 0
     ) -> None:
         """Handle a heartbeat, which arrives twice per second.
 
-        `probe_s` is the runner's wait for the GIL. `stuck` is the number of the task that blocks its event loop, or 0.
+        `stuck` is the number of the task that blocks its event loop, or 0.
         `abandoned` counts the tasks that ignored an interrupt and are still running.
         """
         if runner not in self._runners:
             return
         pool, record = self._runners[runner]
-        self._upkeep.heartbeat(pool, record, rss_bytes, probe_s, abandoned, now)
+        self._upkeep.heartbeat(pool, record, rss_bytes, gil_wait_s, abandoned, now)
         if stuck and record.state is not RunnerState.DOOMED:
             record.state = RunnerState.DOOMED
             why = (
@@ -207,7 +207,7 @@ class Scheduler:
             return [None] * len(numbers)
         pool, record = self._runners[runner]
         # There is one group per batch: the batch, its tasks among `numbers`, and whether the whole batch has now ended.
-        groups = record.close(numbers)
+        groups = record.mark_ended(numbers)
         try:
             for batch, ended_tasks, is_over in groups:
                 if batch is not None:
@@ -230,13 +230,13 @@ class Scheduler:
         pool, record = self._runners[runner]
         displaced: list[Task] = []
         # Each batch goes to the front of its queue, so the oldest must be put back last.
-        for batch, unstarted, is_over in reversed(record.close(numbers)):
+        for batch, unstarted, is_over in reversed(record.mark_ended(numbers)):
             if batch is not None:
                 tasks = [task for task in unstarted if task is not None]
                 self.tally.returned(batch.queue.handler, len(tasks))
                 try:
                     self._sender.ended(pool, record, batch, len(tasks), now, is_over=is_over)
-                    self.backlog.put_back(tasks, batch.queued_s, now, alone=batch.queue.alone)
+                    self.backlog.put_back(tasks, batch.queued_at_s, now, alone=batch.queue.alone)
                 except Exception as error:  # deferred, as in `ended`
                     self._deferred_error = error
                     displaced += tasks
@@ -319,9 +319,9 @@ class Scheduler:
         self.view.revision += 1
         self._needs_staffing = True
 
-    def gauges(self, memory_share: float, cpu_pressure: float, now: float) -> None:
+    def update_pressure(self, memory_share: float, cpu_pressure: float, now: float) -> None:
         """Record memory use, as a fraction of the limit, and CPU pressure, in percent (PSI "some avg10")."""
-        self._upkeep.gauges(memory_share, cpu_pressure, now)
+        self._upkeep.update_pressure(memory_share, cpu_pressure, now)
         self._needs_staffing = True
 
     def tick(self, now: float) -> None:

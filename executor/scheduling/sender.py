@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from quorate.executor.capacity.snapshot import short_load
 from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.fair_heap import LEVEL, QUEUE, QUEUED_S, QueueKey
+from quorate.executor.lanes.fair_heap import LEVEL, QUEUE, QUEUED_AT_S, QueueKey
 from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.pools.instructions import Instruction, Renice, Send
 from quorate.executor.pools.pool import Pool
@@ -57,9 +57,9 @@ class Sender:
                 is_long = key[QUEUE].lane.is_long
                 runner = pool.pick_runner(is_long=is_long)
                 assert runner is not None, "a pool with a free slot has a runner for it"
-                if is_long and pool.form is Form.PROCESS and not runner.is_long:
+                if is_long and pool.form is Form.PROCESS and not runner.is_reniced:
                     # A process that runs long tasks gets a lower CPU priority.
-                    runner.is_long = True
+                    runner.is_reniced = True
                     self._out.append(Renice(runner=runner.number))
                 self._send(pool, runner, key[QUEUE], pool.free, now)
             else:
@@ -144,13 +144,13 @@ class Sender:
         if usage.rate is not None:  # each task needs a token of the rate limit
             tasks_max = max(1, min(tasks_max, int(usage.tokens)))
 
-        tasks, queued_s = lane.take(queue, tasks_max, now)
+        tasks, queued_at_s = lane.take(queue, tasks_max, now)
         estimate_s = len(tasks) * (ESTIMATE_UNKNOWN_S if mean_s is None else mean_s)
         batch = Batch(
             self._last_task_number + 1,
             [*tasks],
             queue,
-            queued_s=queued_s,
+            queued_at_s=queued_at_s,
             sent_s=now,
             estimate_s=estimate_s,
             is_long=is_long,
@@ -176,10 +176,10 @@ class Sender:
         if is_over:
             pool.vacate(runner, batch)
             # Correct the estimate that was charged when the batch was sent.
-            used_s = now - batch.began_s
+            used_s = now - batch.started_at_s
             pool.lanes[batch.lane].charge(batch.queue.handler, used_s - batch.estimate_s)
             if runner.slots == 1 and runner.batches:
-                runner.batches[0].began_s = now  # the batch that was sent ahead starts now
+                runner.batches[0].started_at_s = now  # the batch that was sent ahead starts now
         self._backlog.update_loads(pool, batch)
         self._backlog.tasks_ended(batch, tasks, now, is_over=is_over)
 
@@ -188,4 +188,4 @@ def _more_urgent(one: QueueKey | None, other: QueueKey | None) -> QueueKey | Non
     """Choose between two lanes' keys by level and then age. Charged run time is comparable only within a lane."""
     if one is None or other is None:
         return other if one is None else one
-    return one if (one[LEVEL], one[QUEUED_S]) <= (other[LEVEL], other[QUEUED_S]) else other
+    return one if (one[LEVEL], one[QUEUED_AT_S]) <= (other[LEVEL], other[QUEUED_AT_S]) else other

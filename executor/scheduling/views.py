@@ -115,7 +115,7 @@ def runner_statistics(pools: Pools) -> list[RunnerStatistics]:
             number=runner.number,
             pid=0,
             form=pool.form,
-            is_long=runner.is_long,
+            is_long=runner.is_reniced,
             slots=runner.slots,
             running=sum(batch.left for batch in runner.batches),
             state=runner.state.value,

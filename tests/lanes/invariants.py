@@ -95,7 +95,7 @@ class Invariants(TaskAccounting):
         first = send.tasks[0]
         for queue in world.scheduler.backlog.queues():
             if (queue.handler, queue.kind, queue.form) == (first.handler, first.kind, form) and queue.queued:
-                oldest_s = min(chunks[0].queued_s for chunks in queue.levels if chunks)
+                oldest_s = min(chunks[0].queued_at_s for chunks in queue.levels if chunks)
                 youngest_s = self._queued_s(world, send)
                 age_s = pool.lanes[queue.lane].age_s
                 self.check(
@@ -111,7 +111,7 @@ class Invariants(TaskAccounting):
             if runner.number == send.runner:
                 batch = runner.find(send.first)
                 if batch is not None:
-                    return batch.queued_s
+                    return batch.queued_at_s
         return world.now
 
     # After each turn.
@@ -322,7 +322,7 @@ class Invariants(TaskAccounting):
         self.check(world, not world.open, "L1", f"{len(world.open)} tasks never ended: {list(world.open)[:5]}")
         pool = world.scheduler.pools[PLAIN, Form.PROCESS]
         alive, wanted = len(pool.alive()), pool.slots + 1
-        quick = sum(not runner.is_long for runner in pool.alive())
+        quick = sum(not runner.is_reniced for runner in pool.alive())
         self.check(world, pool.spares == 0, "L11", f"{pool.spares} spares at the end")
         self.check(world, wanted <= alive <= wanted + 1, "L11", f"{alive} processes at the end, {wanted} needed")
         self.check(world, quick >= pool.reserve + 1, "L11", f"{quick} quick processes, reserve {pool.reserve}")

@@ -35,7 +35,7 @@ def _mutant(owner: type, name: str, other: Any) -> Mutant:
 
 
 def _head_without_age(self: HandlerQueue, now: float, age_s: float) -> tuple[int, float, int]:
-    return min((level, chunks[0].queued_s, level) for level, chunks in enumerate(self.levels) if chunks)
+    return min((level, chunks[0].queued_at_s, level) for level, chunks in enumerate(self.levels) if chunks)
 
 
 def _ahead_of_anything(self: Pool) -> Any:
@@ -59,7 +59,7 @@ def _forget_returned(self: Backlog, *args: Any, **options: Any) -> None:
 
 
 def _only_quick_places(self: Pool) -> bool:
-    return any(len(runner.batches) < runner.slots and not runner.is_long for runner in self.ready())
+    return any(len(runner.batches) < runner.slots and not runner.is_reniced for runner in self.ready())
 
 
 def _overran_without_relabeling(self: OverrunWatch, pool: Pool, runner: Any, batch: Any, *rest: Any) -> list[Any]:
@@ -79,7 +79,7 @@ def _took_without_count(self: LaneQueue, queue: HandlerQueue, count: int, *, is_
 def _tick_without_hello_limit(self: Upkeep, now: float) -> None:
     self.activate_needed_pools()
     for pool in self.pools.values():
-        if pool.arrivals.turn(now):
+        if pool.arrivals.update_rates(now):
             self._reserve(pool, now)
         self._staffing.shed(pool, now)
 
@@ -96,7 +96,7 @@ MUTANTS: dict[str, Mutant] = {
     "no limits": _mutant(HandlerUse, "free", lambda self, queue: 64),
     "lane limits do not hold": _mutant(Backlog, "lane_free", lambda self, lane: 64),
     "blocked for ever": _mutant(Backlog, "unblock_queues", lambda self, use, now: None),
-    "memory is not guarded": _mutant(Upkeep, "gauges", lambda self, *rest: None),
+    "memory is not guarded": _mutant(Upkeep, "update_pressure", lambda self, *rest: None),
     "no hard time-outs": _mutant(OverrunWatch, "_enforce_hard_timeout", lambda self, *rest: None),
     "unknown is not bounded": _mutant(Pool, "may_start_unknown", lambda self: True),
     "unknown waits for known": _mutant(Pool, "may_start_unknown", lambda self: False),

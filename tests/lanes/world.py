@@ -316,7 +316,7 @@ class World:
 
     def _gauge(self) -> None:
         self.reported_memory_share = self.memory_share
-        self.scheduler.gauges(self.memory_share, 10.0, self.now)
+        self.scheduler.update_pressure(self.memory_share, 10.0, self.now)
 
 
 def _nothing(world: World, fault: Fault) -> None:

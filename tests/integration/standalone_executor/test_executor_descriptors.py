@@ -56,7 +56,7 @@ from quorate.executor.runners.supervisor import RunnerSupervisor
 from quorate.executor.task import Form
 
 supervisor = RunnerSupervisor(os.pipe()[0])
-supervisor.keep_fork_server(time.monotonic())
+supervisor.ensure_fork_server(time.monotonic())
 supervisor.start(Start(runner=1, form=Form.PROCESS, slots=1, source=of_modules(())), time.monotonic())
 select.select([supervisor._server.socket], [], [], 30)  # the process is there, and its descriptor on its way
 held = use_up()
@@ -66,7 +66,7 @@ give_back(held)
 assert runner.pid
 os.kill(runner.pid, signal.SIGKILL)
 deadline = time.monotonic() + 20
-while not supervisor.gone(time.monotonic()):
+while not supervisor.take_exited(time.monotonic()):
     assert time.monotonic() < deadline, "nobody heard that the worker process ended"
     supervisor.wait(0.1, time.monotonic)
 supervisor.close()

@@ -223,7 +223,7 @@ def test_a_question_ends_in_an_answer_and_counts_as_no_task() -> None:
     assert other.checked is None
     assert asked.checked == (Answer.NOT_DONE, "no row 1")
     assert asked.result is None
-    assert (books.outcomes.counts[Status.DONE], books.outcomes.asked) == (0, 1)
+    assert (books.outcomes.counts[Status.DONE], books.outcomes.finished_checks) == (0, 1)
     books.outcomes.end(Task(1, 1, 1, "h", b""), Status.DONE)
     assert books.outcomes.take()[0][0].checked is None  # its number is free again
 

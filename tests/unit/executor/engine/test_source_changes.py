@@ -31,7 +31,9 @@ class World:
     def __init__(self) -> None:
         known = HandlerTable({})
         self.now = 0.0
-        self.scheduler = Scheduler(Labels(known.callable), handlers=known.callable, workers=1, cores=2, source=FIRST)
+        self.scheduler = Scheduler(
+            Labels(known.handlers_and_checks), handlers=known.handlers_and_checks, workers=1, cores=2, source=FIRST
+        )
         self.outcomes = OutcomeTracker(self.scheduler)
         sources = SourceVersions(FIRST)
         at_least_once = Guarantee.AT_LEAST_ONCE

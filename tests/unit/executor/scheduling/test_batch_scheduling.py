@@ -175,7 +175,7 @@ def test_waiting_tasks_start_singly_when_a_new_version_has_no_batches() -> None:
     desk = desk_of(BULK)
     desk.offer("bulk", 2)
     desk.handlers["bulk"] = replace(BULK, batch=None)
-    desk.core.settle(desk.now)
+    desk.core.reassign_queues(desk.now)
     assert sizes(desk.turn()) == [1, 1]
 
 

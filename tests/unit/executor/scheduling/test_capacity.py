@@ -133,7 +133,7 @@ def test_there_is_no_room_without_a_handler_or_without_memory() -> None:
     desk = desk_of()
     assert capacity(desk).room("missing") == 0
     assert capacity(desk).mean_s("missing") > 0
-    desk.core.gauges(0.9, 0.0, desk.now)
+    desk.core.update_pressure(0.9, 0.0, desk.now)
     assert capacity(desk).room("brief") == 0
 
 

@@ -120,9 +120,9 @@ def test_what_comes_back_takes_its_old_place() -> None:
     lane, queue = LaneQueue(Lane.CPU_SHORT), queue_of()
     for seq in range(4):
         lane.add(queue, [task(seq)], Level.NORMAL, float(seq))
-    taken, queued_s = lane.take(queue, 2, 3.5)
-    assert (seqs(taken), queued_s) == ([0, 1], 0.0)
-    lane.put_back(queue, taken, Level.NORMAL, queued_s, 3.6)
+    taken, queued_at_s = lane.take(queue, 2, 3.5)
+    assert (seqs(taken), queued_at_s) == ([0, 1], 0.0)
+    lane.put_back(queue, taken, Level.NORMAL, queued_at_s, 3.6)
     assert [seq for _, seq in drained(lane, 3.7)] == [0, 1, 2, 3]
 
 

@@ -414,7 +414,7 @@ def test_a_slow_rate_starts_one_task_until_a_new_version_drops_the_limit() -> No
     desk.end(desk.busy()[0])
     assert sends(desk.turn(30.0)) == []
     desk.handlers["mail"] = Handler(name="mail")
-    desk.core.settle(desk.now)
+    desk.core.reassign_queues(desk.now)
     assert len(sends(desk.turn())) == 1
 
 
@@ -523,11 +523,11 @@ def test_numbers_that_are_not_open_have_no_task() -> None:
 def test_short_of_memory_there_is_no_room_and_no_spare() -> None:
     desk = Desk(SHORT, workers=1)
     ((first, _), (second, _)) = sends(desk.offer("short", 2))
-    desk.core.gauges(0.85, 0.0, 0.0)
+    desk.core.update_pressure(0.85, 0.0, 0.0)
     desk.look(first, 0.3)
     assert sends([*desk.look(second, 0.3), *desk.offer("short", 1)]) == []
     assert not any(desk.core.rooms().values())
-    desk.core.gauges(0.5, 0.0, 0.0)
+    desk.core.update_pressure(0.5, 0.0, 0.0)
     assert len(sends(desk.turn())) == 1
 
 

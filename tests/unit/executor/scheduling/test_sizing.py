@@ -39,7 +39,7 @@ def fill(pool: Pool, *, running: int, waiting: int, now: float) -> None:
             number,
             [Task(number, number, 1, "web", b"")],
             queue,
-            queued_s=now,
+            queued_at_s=now,
             sent_s=now,
             estimate_s=0.02,
             is_long=False,
@@ -89,7 +89,7 @@ def test_more_are_added_while_tasks_wait_longer_than_a_tenth_of_their_run(pool: 
 def test_none_is_added_when_the_core_is_used_up(pool: Pool, sizing: Sizing) -> None:
     fill(pool, running=8, waiting=5, now=0.0)
     pool.lanes[Lane.IO_SHORT].median_wait_s = 0.2
-    sizing.probe_s = 0.01
+    sizing.gil_wait_s = 0.01
     for second in range(1, 20):
         sizing.measured([Sample(0.01, 0.01)], 98)
         sizing.tick(float(second))
@@ -151,18 +151,18 @@ def test_the_reserve_follows_the_load(slots: int, short: float, long: float, exp
 
 def test_arrivals_are_seconds_of_work_a_second_over_windows_of_five() -> None:
     arrivals = Arrivals()
-    assert not arrivals.turn(0.0)
+    assert not arrivals.update_rates(0.0)
     arrivals.add(10.0, is_long=True)
-    assert not arrivals.turn(4.0)
-    assert arrivals.turn(5.0)
+    assert not arrivals.update_rates(4.0)
+    assert arrivals.update_rates(5.0)
     assert (arrivals.short, arrivals.long) == (0.0, 2.0)
-    assert arrivals.turn(10.0)
+    assert arrivals.update_rates(10.0)
     assert arrivals.long == 1.0
 
 
 def test_short_of_memory_is_told_once_and_ends_later_than_it_began() -> None:
     pressure = Pressure()
-    told = [bool(pressure.gauges(share, 0.0, 2, 0.0)) for share in (0.5, 0.81, 0.9, 0.78, 0.74)]
+    told = [bool(pressure.update(share, 0.0, 2, 0.0)) for share in (0.5, 0.81, 0.9, 0.78, 0.74)]
     assert told == [False, True, False, False, True]
     assert not pressure.is_short_of_memory
 
@@ -178,18 +178,18 @@ def late(pressure: Pressure, now: float) -> float:
 def test_one_long_place_is_closed_when_cores_are_short_and_the_executor_itself_is_late() -> None:
     pressure = Pressure()
     now = late(pressure, 100.0)
-    assert pressure.gauges(0.1, 50.0, 4, now)
+    assert pressure.update(0.1, 50.0, 4, now)
     assert pressure.closed_long_slots == 1
-    assert not pressure.gauges(0.1, 50.0, 3, now + 1.0)
-    pressure.gauges(0.1, 5.0, 3, now + 2.0)
-    assert pressure.gauges(0.1, 5.0, 3, now + 2.0 + CALM_S)
+    assert not pressure.update(0.1, 50.0, 3, now + 1.0)
+    pressure.update(0.1, 5.0, 3, now + 2.0)
+    assert pressure.update(0.1, 5.0, 3, now + 2.0 + CALM_S)
     assert pressure.closed_long_slots == 0
 
 
 def test_two_long_places_stay_open_whatever_happens() -> None:
     pressure = Pressure()
     now = late(pressure, 100.0)
-    assert not pressure.gauges(0.1, 90.0, 2, now)
+    assert not pressure.update(0.1, 90.0, 2, now)
 
 
 def test_an_idle_executor_that_turns_rarely_is_not_late() -> None:

@@ -40,13 +40,13 @@ def test_processes_that_were_niced_and_are_idle_again_do_not_pile_up_and_quick_o
     pool, staffing, out = made(slots=3)
     step(pool, staffing, out, 0.0)
     for second in range(60):
-        for runner in [each for each in pool.runners.values() if not each.is_long][:1]:
-            runner.is_long = True  # its task turned out long, and ended
+        for runner in [each for each in pool.runners.values() if not each.is_reniced][:1]:
+            runner.is_reniced = True  # its task turned out long, and ended
         step(pool, staffing, out, float(second))
         assert len(pool.runners) == pool.slots + 1
     for second in range(61, 61 + 3 * int(REPLACE_NICED_EVERY_S)):
         step(pool, staffing, out, float(second))
-    assert sum(not runner.is_long for runner in pool.runners.values()) > pool.reserve
+    assert sum(not runner.is_reniced for runner in pool.runners.values()) > pool.reserve
 
 
 def test_however_many_turn_out_long_there_is_an_upper_bound() -> None:
@@ -54,7 +54,7 @@ def test_however_many_turn_out_long_there_is_an_upper_bound() -> None:
     for second in range(60):
         step(pool, staffing, out, float(second))
         for runner in pool.runners.values():
-            runner.is_long = True
+            runner.is_reniced = True
             runner.batches = [object()]  # type: ignore[list-item]  # it runs for ever
         pool.running_long = len(pool.runners)
     assert len(pool.runners) == pool.slots + pool.spares_max + 1

@@ -40,7 +40,7 @@ HELLO = ["hello", PROTOCOL, "process", [Handler(name="a").to_fields()]]
         (["abandoned", [PLAIN]], TasksAbandoned(rows=[PLAIN])),
         (["stopped", [1]], AbandonedStopped(numbers=[1])),
         (["recalled", []], TasksRecalled(numbers=[])),
-        (["beat", 5, 0.5, 0, 2], Heartbeat(rss_bytes=5, probe_s=0.5, stuck=0, abandoned=2)),
+        (["beat", 5, 0.5, 0, 2], Heartbeat(rss_bytes=5, gil_wait_s=0.5, stuck=0, abandoned=2)),
         (["progress", 1, 1.0, None, "n"], TaskProgress(number=1, done=1.0, total=None, note="n")),
         (["refused", "why"], WorkerFailed(why="why")),
         (HELLO, WorkerReady(handlers=(Handler(name="a"),))),

@@ -38,7 +38,7 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
         (runner,) = call(lambda: [one for one in owner.supervisor.runners.values() if one.running()])
         began_s = time.monotonic()
         call(lambda: runner.drain(began_s - 10 * owner_thread.DRAIN_S))
-        await_that(lambda: runner.busy_s > began_s, "a tick has seen the task")
+        await_that(lambda: runner.last_busy_at_s > began_s, "a tick has seen the task")
 
         (tmp_path / "go").touch()
         assert harness.outcome(seq).status is Status.DONE
