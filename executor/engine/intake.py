@@ -20,7 +20,7 @@ import threading
 import weakref
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from operator import itemgetter
 from typing import TypeVar
 
@@ -163,8 +163,8 @@ class Intake:
             self._owner.join(ANSWER_S)
             return function()
         for _ in range(WAIT_SLICES):
-            with contextlib.suppress(TimeoutError):
-                return result.result(ANSWER_S / WAIT_SLICES)
+            if wait([result], ANSWER_S / WAIT_SLICES).done:
+                return result.result()
         raise ExecutorError(
             f"the executor thread did not respond within {ANSWER_S:g} s; check whether one of its callbacks is blocking"
         )

@@ -32,6 +32,22 @@ def is_awake(intake: Intake) -> bool:
     return bool(select.select([intake.fd], [], [], 0)[0])
 
 
+def test_call_raises_the_timeout_error_of_the_function(intake: Intake) -> None:
+    def time_out() -> None:
+        raise TimeoutError("the source did not load")
+
+    def serve() -> None:
+        select.select([intake.fd], [], [], 30)
+        for command in intake.take():
+            command()
+
+    owner = threading.Thread(target=serve)
+    owner.start()
+    with pytest.raises(TimeoutError, match="the source did not load"):
+        intake.call(time_out)
+    owner.join()
+
+
 def test_tasks_and_orders_come_out_in_the_order_in_which_they_came_in(intake: Intake) -> None:
     said: list[str] = []
     intake.post(lambda: said.append("first"))
