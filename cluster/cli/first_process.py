@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from types import FrameType
 
 FORWARDED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 
@@ -18,22 +17,14 @@ def fork_if_pid_1() -> None:
     """Fork if this is PID 1, and return only in the process that runs the command. Call it before starting threads."""
     if os.getpid() != 1:
         return
-    child_pid: int = 0
-    pending_signals: list[int] = []
-
-    def forward(signum: int, frame: FrameType | None) -> None:
-        if child_pid:
-            os.kill(child_pid, signum)
-        else:
-            pending_signals.append(signum)
-
-    previous_handlers = {int(signum): signal.signal(signum, forward) for signum in FORWARDED_SIGNALS}
+    # A signal that arrives during the fork stays pending until the parent knows where to forward it.
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED_SIGNALS)
     child_pid = os.fork()
+    if child_pid:
+        for signum in FORWARDED_SIGNALS:
+            signal.signal(signum, lambda received, _frame: os.kill(child_pid, received))
+    signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
     if child_pid == 0:
-        for signum, handler in previous_handlers.items():
-            signal.signal(signum, handler)
-        for signum in pending_signals:
-            os.kill(os.getpid(), signum)
         return
     while True:
         pid, status = os.wait()

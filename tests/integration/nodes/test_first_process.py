@@ -24,12 +24,33 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
 print("left", flush=True)
 time.sleep(30)
 """
+SIGNALED_DURING_FORK = """
+import os, signal, time
+from quorate.cluster.cli.first_process import fork_if_pid_1
+
+assert os.getpid() == 1
+os.register_at_fork({when}=lambda: os.kill(1, signal.SIGTERM))
+fork_if_pid_1()
+time.sleep(10)
+"""
 
 
-def test_pid_1_reaps_orphans_and_forwards_signals_and_the_exit_code() -> None:
-    inside = ["unshare", "-rpf", "--kill-child"]
-    if shutil.which("unshare") is None or subprocess.run([*inside, "true"], check=False).returncode:
+@pytest.fixture
+def inside() -> list[str]:
+    """Return the command prefix that runs a program as PID 1 of a new namespace."""
+    prefix = ["unshare", "-rpf", "--kill-child"]
+    if shutil.which("unshare") is None or subprocess.run([*prefix, "true"], check=False).returncode:
         pytest.skip("no process namespace (unshare -rpf)")
+    return prefix
+
+
+@pytest.mark.parametrize("when", ["before", "after_in_parent"])
+def test_a_signal_that_arrives_during_the_fork_reaches_the_command(inside: list[str], when: str) -> None:
+    program = SIGNALED_DURING_FORK.format(when=when)
+    assert subprocess.run([*inside, sys.executable, "-c", program], check=False).returncode == 128 + signal.SIGTERM
+
+
+def test_pid_1_reaps_orphans_and_forwards_signals_and_the_exit_code(inside: list[str]) -> None:
     with subprocess.Popen([*inside, sys.executable, "-c", COMMAND], stdout=subprocess.PIPE, text=True) as container:
         assert container.stdout is not None
         assert container.stdout.readline() == "left\n"
