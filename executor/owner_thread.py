@@ -352,8 +352,8 @@ class OwnerThread:
         while self._taken_items:
             _run_logged(partial(self._accept, self._taken_items.popleft(), now))
         self._reporter.report(is_last=True)
-        if self._intake.held:
-            log.error("%d tasks were left without an outcome", self._intake.held)
+        if self._intake.unfinished_tasks:
+            log.error("%d tasks were left without an outcome", self._intake.unfinished_tasks)
 
 
 def _run_logged(step: Callable[[], None]) -> None:

@@ -1,14 +1,14 @@
 """The inbox through which other threads pass tasks and commands, in order, to the executor's main loop.
 
-That loop runs on the *owner thread*, which an eventfd wakes. Other threads *offer* tasks and *post* commands. A task is
-*held* from its offer until its outcome is reported, and the executor holds at most `HELD_TASKS_MAX` tasks.
+That loop runs on the *owner thread*, which an eventfd wakes. Other threads *offer* tasks and *post* commands. The
+executor holds each task from its offer until its outcome is reported, and holds at most `HELD_TASKS_MAX` tasks.
 
 The intake also tells callers how many more tasks to offer, without waiting for the owner thread:
 
 - `room` answers for a *lane*, a queue for tasks of similar cost.
 - `capacity` answers for each handler, from a `Snapshot` of the scheduler.
 
-The owner thread publishes the figures for both by calling `account`. Tasks that have been offered, but are not included
+The owner thread updates the figures for both by calling `publish`. Tasks that have been offered, but are not included
 in those figures yet, are *unaccounted*. Both methods subtract them, so that the answer is never too high.
 """
 
@@ -48,12 +48,12 @@ class CheckRequests(tuple[Task, ...]):
 
 
 class Intake:
-    """The owner thread's inbox. `held` counts the held tasks in the whole executor, not only those in this inbox."""
+    """The owner thread's inbox. `unfinished_tasks` counts those in the whole executor, not only in this inbox."""
 
     def __init__(self) -> None:
         self.fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._close_fd = weakref.finalize(self, os.close, self.fd)
-        self.held = 0
+        self.unfinished_tasks = 0
         self._changed = threading.Condition()
         self._inbox: list[Item] = []
         self._commands = 0  # number of commands in the inbox
@@ -80,16 +80,16 @@ class Intake:
         """
         with self._changed:
             if wait and self._owner is not threading.current_thread():
-                self._changed.wait_for(lambda: not self.is_open or self.held + len(tasks) <= HELD_TASKS_MAX)
+                self._changed.wait_for(lambda: not self.is_open or self.unfinished_tasks + len(tasks) <= HELD_TASKS_MAX)
             if not self.is_open:
                 raise ExecutorStopped(
                     "cannot accept tasks: the executor is not running; call start(), or create a new executor if it "
                     "has stopped"
                 )
-            if self.held + len(tasks) > HELD_TASKS_MAX:
+            if self.unfinished_tasks + len(tasks) > HELD_TASKS_MAX:
                 raise ExecutorFull(
-                    f"cannot accept {len(tasks)} tasks: the executor already holds {self.held}, and the limit is "
-                    f"{HELD_TASKS_MAX}; use room() to see how many to offer"
+                    f"cannot accept {len(tasks)} tasks: the executor already holds {self.unfinished_tasks}, and the "
+                    f"limit is {HELD_TASKS_MAX}; use room() to see how many to offer"
                 )
             self._put(tasks)
 
@@ -101,7 +101,7 @@ class Intake:
 
     def _put(self, tasks: Sequence[Task]) -> None:
         """Queue and count an offer, and wake the owner thread. The caller holds the lock."""
-        self.held += len(tasks)
+        self.unfinished_tasks += len(tasks)
         self._unaccounted += len(tasks)
         counts = [(_HANDLER_KIND(tasks[0]), 1)] if len(tasks) == 1 else list(Counter(map(_HANDLER_KIND, tasks)).items())
         if isinstance(tasks, CheckRequests):  # a check is scheduled like a handler, under a name of its own
@@ -126,7 +126,9 @@ class Intake:
         """
         with self._changed:
             offered = [each for _, counts in self._offers for each in counts]
-            return Capacity(self._snapshot if self.is_open else _CLOSED, find, offered, HELD_TASKS_MAX - self.held)
+            return Capacity(
+                self._snapshot if self.is_open else _CLOSED, find, offered, HELD_TASKS_MAX - self.unfinished_tasks
+            )
 
     def post(self, command: Callable[[], None]) -> None:
         """Queue a command for the owner thread, or run it directly if that thread was never started.
@@ -186,7 +188,7 @@ class Intake:
             inbox, self._inbox, self._commands = self._inbox, [], 0
             return inbox
 
-    def account(self, rooms: Mapping[Lane, int], *, accepted: int, ended: int, snapshot: Snapshot = _CLOSED) -> None:
+    def publish(self, rooms: Mapping[Lane, int], *, accepted: int, ended: int, snapshot: Snapshot = _CLOSED) -> None:
         """Publish new figures for `room` and `capacity`.
 
         Since the last call, the owner thread has taken `accepted` tasks from the inbox, which the new figures include,
@@ -198,7 +200,7 @@ class Intake:
             # Drop the oldest offers, whose sizes add up to `accepted`.
             while self._offers and self._offers[0][0] <= accepted:
                 accepted -= self._offers.popleft()[0]
-            self.held -= ended
+            self.unfinished_tasks -= ended
             if ended:
                 self._changed.notify_all()
 
@@ -216,4 +218,4 @@ class Intake:
     def wait_until_empty(self) -> None:
         """Block until the executor holds no tasks or the intake is closed."""
         with self._changed:
-            self._changed.wait_for(lambda: not self.is_open or not self.held)
+            self._changed.wait_for(lambda: not self.is_open or not self.unfinished_tasks)

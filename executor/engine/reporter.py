@@ -46,7 +46,7 @@ class Reporter:
         self._snapshot = Snapshot() if is_last else self._scheduler.snapshot()
         accepted, self.accepted = self.accepted, 0
         outcomes, done = self._outcomes.take()  # `done` has only the IDs of tasks that succeeded without a result
-        self._intake.account(rooms, accepted=accepted, ended=len(outcomes) + len(done), snapshot=self._snapshot)
+        self._intake.publish(rooms, accepted=accepted, ended=len(outcomes) + len(done), snapshot=self._snapshot)
         progress, self._dispatch.progress = self._dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []
         callbacks = self._callbacks

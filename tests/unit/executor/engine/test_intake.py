@@ -73,12 +73,12 @@ def test_who_offered_a_list_may_use_it_again(intake: Intake) -> None:
 
 
 def test_room_is_what_the_owner_said_less_what_came_in_since(intake: Intake) -> None:
-    intake.account({Lane.CPU_SHORT: 10, Lane.IO_LONG: 3}, accepted=0, ended=0)
+    intake.publish({Lane.CPU_SHORT: 10, Lane.IO_LONG: 3}, accepted=0, ended=0)
     intake.offer(tasks(4))
     assert intake.rooms() == {Lane.CPU_SHORT: 6, Lane.CPU_LONG: 0, Lane.IO_SHORT: 0, Lane.IO_LONG: 0}
     intake.take()
     assert intake.room(Lane.CPU_SHORT) == 6  # taken, but not yet part of what the owner counts
-    intake.account({Lane.CPU_SHORT: 6}, accepted=4, ended=0)
+    intake.publish({Lane.CPU_SHORT: 6}, accepted=4, ended=0)
     assert intake.room(Lane.CPU_SHORT) == 6
 
 
@@ -87,7 +87,7 @@ def test_above_its_bound_it_takes_none_of_an_offer(intake: Intake) -> None:
     with pytest.raises(ExecutorFull, match="use room"):
         intake.offer(tasks(2))
     intake.offer(tasks(1))
-    intake.account({}, accepted=HELD_TASKS_MAX, ended=5)
+    intake.publish({}, accepted=HELD_TASKS_MAX, ended=5)
     intake.offer(tasks(5))
 
 
@@ -95,11 +95,11 @@ def test_who_may_wait_waits_until_enough_has_ended(intake: Intake) -> None:
     intake.offer(tasks(HELD_TASKS_MAX))
     waiter = threading.Thread(target=intake.offer, args=(tasks(3),), kwargs={"wait": True})
     waiter.start()
-    intake.account({}, accepted=0, ended=2)
-    intake.account({}, accepted=0, ended=1)
+    intake.publish({}, accepted=0, ended=2)
+    intake.publish({}, accepted=0, ended=1)
     waiter.join(20)
     assert not waiter.is_alive()
-    assert intake.held == HELD_TASKS_MAX
+    assert intake.unfinished_tasks == HELD_TASKS_MAX
 
 
 def test_who_waits_is_told_when_it_closes(intake: Intake) -> None:

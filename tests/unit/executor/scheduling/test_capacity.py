@@ -222,12 +222,12 @@ def test_brief_batches_do_not_starve_an_admitted_long_task() -> None:
 def test_offered_tasks_count_before_and_after_the_executor_accepts_them() -> None:
     desk, intake = desk_of(LONG), Intake()
     intake.open(threading.Thread())
-    intake.account({}, accepted=0, ended=0, snapshot=desk.core.snapshot())
+    intake.publish({}, accepted=0, ended=0, snapshot=desk.core.snapshot())
     intake.offer([Task(1, 1, 1, "long", b"")])
     intake.take()
     desk.offer("long")
     assert intake.capacity(desk.core.view.profile).room("long") == 1
-    intake.account({}, accepted=1, ended=0, snapshot=desk.core.snapshot())
+    intake.publish({}, accepted=1, ended=0, snapshot=desk.core.snapshot())
     assert intake.capacity(desk.core.view.profile).room("long") == 1
     intake.close()
     assert intake.capacity(desk.core.view.profile).room("long") == 0
