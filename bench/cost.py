@@ -25,7 +25,7 @@ from bench.harness.backlog import HANDLER, disk_and_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import RunningCluster, running_cluster
-from bench.workloads.drain import HANDLERS, with_children
+from bench.workloads.drain import HANDLERS, with_descendants
 
 RATES = (200, 1_000)
 THREADS = 16
@@ -85,7 +85,7 @@ def cost_of_task(
     running: RunningCluster, rate: int, seconds: float, *, handler: str = HANDLER, arguments: Sequence[object] = ()
 ) -> Cost:
     """Measure the cluster while idle and then under `rate` submits per second, and return the difference per task."""
-    processes = with_children([int(node["pid"]) for node in running.nodes])
+    processes = with_descendants([int(node["pid"]) for node in running.nodes])
     span_s = seconds + MARKED_WITHIN_S
     at_start = ResourceUsage.now(processes)
     time.sleep(span_s)

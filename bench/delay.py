@@ -26,8 +26,8 @@ import psutil
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
-from bench.harness.moments import read_events
 from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
+from bench.harness.task_events import read_events
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.values.task import Submitted, TaskState

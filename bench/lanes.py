@@ -23,9 +23,9 @@ from bench.handlers.work import LONG_S
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
-from bench.harness.moments import Event, read_events
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
+from bench.harness.task_events import Event, read_events
 from bench.plots import flood_charts
 from bench.workloads.flood import Flood, read_flood, throughput_kept
 from quorate.cluster.client.client import Client

@@ -22,9 +22,9 @@ from typing import Any
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
-from bench.harness.moments import read_events
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
+from bench.harness.task_events import read_events
 from bench.workloads.bare_kafka import round_trips_s
 from quorate.cluster.client.client import Client
 

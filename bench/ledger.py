@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.harness.big_ledger import DENSE_KEYS, SCATTERED_KEYS, big_ledger, put_on_disk
+from bench.harness.big_ledger import DENSE_KEYS, SCATTERED_KEYS, big_ledger, create_data_directory
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import NodeGroup, disk_directory
 from bench.peers import etcd
@@ -118,7 +118,7 @@ def measure_big(plan: Plan, directory: Path, values: Values) -> None:
     sections = big_ledger()
     group = NodeGroup(QUORATE_NODE, directory, str(SNAPSHOT_EVERY_S))
     for address in group.addresses:
-        put_on_disk(sections, directory=group.data_directory(address), node=address, founders=group.addresses)
+        create_data_directory(sections, directory=group.data_directory(address), node=address, founders=group.addresses)
     del sections
     with group:
         leader, follower = group.leader(), group.follower()

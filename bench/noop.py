@@ -25,8 +25,8 @@ from bench.harness.backlog import bench_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.peers.python_peers import PEERS, noop_tasks_per_s
-from bench.workloads.alone import standalone_executor
 from bench.workloads.drain import Backlog, DrainResult, drain
+from bench.workloads.standalone import standalone_executor
 from quorate.executor import Lane, Source
 
 WORKERS = 2

@@ -26,9 +26,9 @@ from bench.cost import ResourceUsage
 from bench.harness.callers import percentile
 from bench.harness.compilers import CompilerMissing, compiled_c, compiled_java
 from bench.harness.measurement import bench_options, figure, print_report
-from bench.workloads.alone import StandaloneExecutor, standalone_executor
-from bench.workloads.drain import with_children
+from bench.workloads.drain import with_descendants
 from bench.workloads.remote import grpc_worker, http_service
+from bench.workloads.standalone import StandaloneExecutor, standalone_executor
 from quorate.executor import Form, Lane, Source
 
 HANDLERS = Path(__file__).with_name("handlers")
@@ -110,9 +110,9 @@ def show_threads(name: str, plan: Plan) -> None:
     with KINDS[name].start() as standalone:
         count = int(plan.tasks * KINDS[name].share)
         standalone.tasks_per_s(int(WARM_TASKS * KINDS[name].share))
-        before = ResourceUsage.now(with_children([os.getpid()]))
+        before = ResourceUsage.now(with_descendants([os.getpid()]))
         tasks_per_s = standalone.tasks_per_s(count)
-        after = ResourceUsage.now(with_children([os.getpid()]))
+        after = ResourceUsage.now(with_descendants([os.getpid()]))
         names = {(os.getpid(), thread.native_id): thread.name for thread in threading.enumerate()}
     print(f"{name}: {1e6 / tasks_per_s:.1f} us a task")
     used_us = {thread: (ns - before.cpu_ns.get(thread, 0)) / 1e3 / count for thread, ns in after.cpu_ns.items()}

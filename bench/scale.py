@@ -24,11 +24,11 @@ from confluent_kafka.admin import AdminClient
 
 from bench.cost import THREADS, ResourceUsage, cost_of_task, show_threads
 from bench.harness.backlog import HANDLER, disk_and_broker
-from bench.harness.big_ledger import big_ledger, put_on_disk
+from bench.harness.big_ledger import big_ledger, create_data_directory
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import RunningCluster, running_cluster
-from bench.workloads.drain import HANDLERS, with_children
+from bench.workloads.drain import HANDLERS, with_descendants
 
 SUBMITS_PER_S = 200
 WARM_UP_S = 3.0
@@ -65,7 +65,7 @@ QUICK = Size(rounds=1, seconds=5.0, nodes=(3, 6, 12), waiting=100_000)
 
 def cores_used(pids: Sequence[int], seconds: float) -> dict[int, float]:
     """Return how many cores each node and its workers use over `seconds`."""
-    process_trees = {pid: with_children([pid]) for pid in pids}
+    process_trees = {pid: with_descendants([pid]) for pid in pids}
     before, began = {pid: cpu_s(tree) for pid, tree in process_trees.items()}, time.monotonic()
     time.sleep(seconds)
     span_s = time.monotonic() - began
@@ -146,7 +146,9 @@ def measure_single_nodes(directory: Path, kafka: str, values: dict[str, list[flo
         (node,) = nodes
         ledger = Path(node["data_dir"]) / "ledger"
         sections = big_ledger(dense=EXECUTED_KEYS)
-        put_on_disk(sections, directory=ledger, node=node["peer"], founders=[node["peer"]], cluster=NODE_CLUSTER_NAME)
+        create_data_directory(
+            sections, directory=ledger, node=node["peer"], founders=[node["peer"]], cluster=NODE_CLUSTER_NAME
+        )
 
     with (
         running_cluster(directory / "new", HANDLERS, kafka, nodes=1, workers=1) as empty_ledger,

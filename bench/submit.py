@@ -31,7 +31,7 @@ from bench.harness.backlog import HANDLER, bench_broker, fresh_prefix
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import RunningCluster, running_cluster
-from bench.workloads.drain import HANDLERS, LANE, cpu_seconds, with_children
+from bench.workloads.drain import HANDLERS, LANE, cpu_seconds, with_descendants
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_ports
@@ -133,7 +133,7 @@ def measure_concurrent_callers(nodes: RunningCluster, seconds: float) -> SingleS
 
 def cpu_s(nodes: RunningCluster) -> dict[str, float]:
     """Return the CPU time used so far. A broker that this program did not start is not counted."""
-    this_process, node_processes = psutil.Process(), with_children([int(node["pid"]) for node in nodes.nodes])
+    this_process, node_processes = psutil.Process(), with_descendants([int(node["pid"]) for node in nodes.nodes])
     broker = [each for each in this_process.children() if each not in node_processes]
     return {"callers": cpu_seconds([this_process]), "nodes": cpu_seconds(node_processes), "broker": cpu_seconds(broker)}
 

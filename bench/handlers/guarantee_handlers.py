@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 from bench.handlers.work import burn, note_start
-from bench.harness.moments import Event, read_events, record_event
+from bench.harness.task_events import Event, read_events, record_event
 from quorate.executor import Context, checks, handler
 
 CHECK_S = 0.001
@@ -36,7 +36,7 @@ def read_effects(file: Path) -> list[tuple[int, float]]:
 
 
 @handler(lane="cpu-short")
-def leave_run(file: str, context: Context) -> None:
+def record_run(file: str, context: Context) -> None:
     """Record that this task ran."""
     record_effect(file, context.key)
 

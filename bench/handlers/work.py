@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 
-from bench.harness.moments import Event, record_event
+from bench.harness.task_events import Event, record_event
 
 LONG_S = 1.0
 RELEASE_EVERY_S = 0.05

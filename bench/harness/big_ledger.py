@@ -39,7 +39,7 @@ def big_ledger(*, dense: int = DENSE_KEYS, scattered: int = SCATTERED_KEYS) -> l
     return list(ledger.freeze())
 
 
-def put_on_disk(
+def create_data_directory(
     sections: Sequence[tuple[str, bytes]],
     *,
     directory: Path,

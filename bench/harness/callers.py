@@ -30,10 +30,10 @@ class CallResults:
 
     @classmethod
     def of(
-        cls, elapsed_s: float, response_times: Iterable[float], latencies_s: Iterable[float], failed: int
+        cls, elapsed_s: float, completion_times: Iterable[float], latencies_s: Iterable[float], failed: int
     ) -> CallResults:
-        """Build the result. `response_times` are the timestamps at which responses arrived, in any order."""
-        gaps = (later - earlier for earlier, later in pairwise(sorted(response_times)))
+        """Build the result. `completion_times` are the timestamps at which responses arrived, in any order."""
+        gaps = (later - earlier for earlier, later in pairwise(sorted(completion_times)))
         return cls(
             elapsed_s=elapsed_s,
             latencies_s=sorted(latencies_s),
@@ -60,13 +60,13 @@ def percentile(ordered: list[float], percent: float) -> float:
 def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> CallResults:
     """Repeat `call` in each of `threads` threads for `seconds`, at least once. An exception counts as a failure."""
     # Each thread has its own response times, latencies and failure count, so no lock is needed.
-    response_times = [array("d") for _ in range(threads)]
+    completion_times = [array("d") for _ in range(threads)]
     latencies = [array("d") for _ in range(threads)]
     failed = [0] * threads
     start = threading.Barrier(threads + 1)
 
     def run(number: int) -> None:
-        own_response_times, own_latencies = response_times[number], latencies[number]
+        own_completion_times, own_latencies = completion_times[number], latencies[number]
         start.wait()
         now = time.perf_counter()
         until = now + seconds
@@ -79,7 +79,7 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
                 now = time.perf_counter()
             else:
                 now = time.perf_counter()
-                own_response_times.append(now)
+                own_completion_times.append(now)
                 own_latencies.append(now - began)
             if now >= until:
                 return
@@ -94,13 +94,13 @@ def closed_loop(call: Callable[[], object], *, threads: int, seconds: float) -> 
     for caller in callers:
         caller.join(seconds + END_WITHIN_S)
     elapsed_s = time.perf_counter() - began
-    return CallResults.of(elapsed_s, chain(*response_times), chain(*latencies), sum(failed))
+    return CallResults.of(elapsed_s, chain(*completion_times), chain(*latencies), sum(failed))
 
 
 def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) -> CallResults:
     """Keep `window` calls in flight from one thread for `seconds`. The first window is always sent."""
     latencies: list[float] = []
-    response_times: list[float] = []
+    completion_times: list[float] = []
     failed = 0
     began = time.perf_counter()
     until = began + seconds
@@ -115,10 +115,10 @@ def windowed(send: Callable[[], Future[Any]], *, window: int, seconds: float) ->
         for future in done:
             if future.exception() is None:
                 latencies.append(now - sent_at[future])
-                response_times.append(now)
+                completion_times.append(now)
             else:
                 failed += 1
             del sent_at[future]
         while len(sent_at) < window and time.perf_counter() < until:
             sent_at[send()] = time.perf_counter()
-    return CallResults.of(time.perf_counter() - began, response_times, latencies, failed)
+    return CallResults.of(time.perf_counter() - began, completion_times, latencies, failed)

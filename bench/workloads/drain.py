@@ -62,7 +62,7 @@ def drain(kafka: str, directory: Path, backlog: Backlog) -> DrainResult:
     ):
         client.nodes()  # connect before the tasks appear
         fill_lane(running, kafka, backlog.tasks, handler=backlog.handler)
-        return _measure_progress(client, backlog.tasks, with_children([int(node["pid"]) for node in running.nodes]))
+        return _measure_progress(client, backlog.tasks, with_descendants([int(node["pid"]) for node in running.nodes]))
 
 
 def fill_lane(running: RunningCluster, kafka: str, tasks: int, *, handler: str = HANDLER) -> None:
@@ -95,7 +95,7 @@ def _measure_progress(client: Client, tasks: int, processes: list[psutil.Process
     )
 
 
-def with_children(pids: list[int]) -> list[psutil.Process]:
+def with_descendants(pids: list[int]) -> list[psutil.Process]:
     """Return these processes and all their descendants."""
     nodes = [psutil.Process(pid) for pid in pids]
     return [*nodes, *(child for node in nodes for child in node.children(recursive=True))]

@@ -50,8 +50,8 @@ def measure(directory: Path, tasks_per_s: float) -> Failover:
     submitted_at: dict[int, float] = {}  # submit time by key (the task's ID), for acknowledged tasks
     with running_cluster(directory / "cluster", HANDLERS, kafka=None) as running:
         client = running.client
-        # The handler "leave_run" appends the task's key and the time to `file`.
-        tasks = [new_task("leave_run", (str(file),)) for _ in range(BATCH_TASKS)]
+        # The handler "record_run" appends the task's key and the time to `file`.
+        tasks = [new_task("record_run", (str(file),)) for _ in range(BATCH_TASKS)]
         client.wait([one.key for one in client.submit_tasks(tasks)], timeout_s=FINISH_WITHIN_S)  # warm-up
         ends_at = time.monotonic() + WARM_UP_S + AFTER_KILL_S
 

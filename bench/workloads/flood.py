@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from bench.harness.moments import Event, EventRecord
+from bench.harness.task_events import Event, EventRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

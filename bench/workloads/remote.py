@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.workloads.alone import StandaloneExecutor, standalone_executor
+from bench.workloads.standalone import StandaloneExecutor, standalone_executor
 from quorate.executor import Lane, of_services
 
 READY_S = 30.0

@@ -20,7 +20,7 @@ Method = TypeVar("Method")
 _batchable: list[object] = [NamedTask.apply_async]
 
 
-class Callee(Protocol):
+class CallableTask(Protocol):
     """A task, or a reference by name to the task of another program."""
 
     name: str
@@ -40,7 +40,7 @@ def batchable(apply_async: Method) -> Method:
     return apply_async
 
 
-def is_batchable(task: Callee) -> bool:
+def is_batchable(task: CallableTask) -> bool:
     """Return False if a subclass or a test has replaced the task's `apply_async`."""
     return getattr(task.apply_async, "__func__", None) in _batchable
 
@@ -53,7 +53,7 @@ class Signature:
 
     def __init__(
         self,
-        task: Callee,
+        task: CallableTask,
         args: Sequence[Any] = (),
         kwargs: Mapping[str, Any] | None = None,
         options: Mapping[str, Any] | None = None,

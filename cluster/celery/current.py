@@ -13,7 +13,7 @@ from quorate.cluster.celery.connection import Connection
 class Shared(Protocol):
     """A task that was declared with `@shared_task`."""
 
-    def join(self, app: Any) -> None:
+    def register_with(self, app: Any) -> None:
         """Register this task with `app`, which replaces its previous application."""
 
 
@@ -38,11 +38,11 @@ def make_current(app: Any) -> None:
     global _app
     _app = app
     for task in _shared:
-        task.join(app)
+        task.register_with(app)
 
 
-def share(task: Shared) -> None:
-    """Have `task` join every application that becomes current from now on."""
+def register_shared_task(task: Shared) -> None:
+    """Have `task` registered with every application that becomes current from now on."""
     _shared.append(task)
 
 

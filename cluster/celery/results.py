@@ -18,7 +18,7 @@ from quorate.cluster.celery.exceptions import EncodeError, TaskRevokedError
 from quorate.cluster.celery.publishing.serialization import StoredResult, load_result
 from quorate.cluster.celery.publishing.task_ids import TaskId, key_of, known_key
 from quorate.cluster.celery.running.request import Request
-from quorate.cluster.celery.running.stored_errors import is_expired_retry, raised_by, without_note
+from quorate.cluster.celery.running.stored_errors import exception_of_dead_task, is_expired_retry, without_note
 from quorate.cluster.celery.signaling import signals
 from quorate.cluster.values.errors import ResultGone, TaskDead
 from quorate.cluster.values.task import TaskState, TaskStatus
@@ -204,7 +204,7 @@ class AsyncResult:
         # Without exception classes, the task raised nothing. It may have expired while waiting for a retry.
         if not dead.classes and self.state == states.REVOKED:
             return StoredResult(states.REVOKED, TaskRevokedError(str(dead)))
-        error = raised_by(dead)
+        error = exception_of_dead_task(dead)
         error.__cause__ = None if error is dead else dead
         return StoredResult(states.FAILURE, error)
 

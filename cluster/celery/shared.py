@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from quorate.cluster.celery.app import Celery
 from quorate.cluster.celery.canvas import Signature
-from quorate.cluster.celery.current import find_app, share
+from quorate.cluster.celery.current import find_app, register_shared_task
 from quorate.cluster.celery.publishing.submits import new_salt
 from quorate.cluster.celery.publishing.task_ids import id_of
 from quorate.cluster.celery.running.request import running_task
@@ -47,10 +47,10 @@ class SharedTask:
     def __init__(self, function: Callable[..., Any], options: Mapping[str, Any]) -> None:
         # Through `vars`, because `__setattr__` forwards to the task.
         vars(self).update(_function=function, _options=options)
-        self.join(_app())
-        share(self)  # `join` is called again for each application that becomes current later
+        self.register_with(_app())
+        register_shared_task(self)  # `register_with` is called again for each application that becomes current later
 
-    def join(self, app: Celery) -> None:
+    def register_with(self, app: Celery) -> None:
         """Create the task in `app`, and forward to that task from now on."""
         vars(self)["_task"] = app.add_task(self._function, self._options)
         note_function(self, self._task.name, None)  # lets `Client.submit` accept this proxy

@@ -33,7 +33,7 @@ def write_report(folder: Path, result: RunResult) -> Path:
         "plan": [asdict(fault) for fault in run_config.plan()],
         "started_s": history.started_s,
         "faults": [asdict(fault) for fault in history.faults],
-        "explained": history.explained,
+        "explained": history.explanations,
     }
     (folder / "run.json").write_text(json.dumps(run, indent=1) + "\n", encoding="utf-8")
     merge_logs(sorted((folder / "cluster").glob("*/node.log")), history.faults, folder / "nodes.log")

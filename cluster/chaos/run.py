@@ -28,12 +28,12 @@ from pathlib import Path
 from quorate.cluster.chaos.brokers import Brokers
 from quorate.cluster.chaos.checking.history import History, InjectedFault, TaskType
 from quorate.cluster.chaos.checking.leaks import excessive_resource_use, leftover_processes
-from quorate.cluster.chaos.checking.offset_watch import OffsetWatch
+from quorate.cluster.chaos.checking.offset_sampler import OffsetSampler
 from quorate.cluster.chaos.checking.queries import is_settled, keys_at_risk
 from quorate.cluster.chaos.checking.witness import Witness
 from quorate.cluster.chaos.injection.faults import FailOver, Fault, SetClock, TargetUnavailable
 from quorate.cluster.chaos.injection.kinds import KINDS, MULTI_BROKER_KINDS
-from quorate.cluster.chaos.injection.machines import Machines
+from quorate.cluster.chaos.injection.machines import SimulatedMachines
 from quorate.cluster.chaos.injection.maintenance import maintain
 from quorate.cluster.chaos.injection.network import PROXY_HOST, Network
 from quorate.cluster.chaos.injection.plan import PlannedFault, Target, plan_faults
@@ -162,8 +162,8 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
             add_limits_and_schedule(client, effects)
         sandbox.orders.start()
-        offsets = OffsetWatch(sandbox.brokers.bootstrap, PREFIX)
-        # The watch samples which tasks Kafka would deliver again. It is useless with several brokers and `acks=1`,
+        offsets = OffsetSampler(sandbox.brokers.bootstrap, PREFIX)
+        # The sampler records which tasks Kafka would deliver again. It is useless with several brokers and `acks=1`,
         # because Kafka then acknowledges records before they are readable.
         if run_config.brokers == 1 or run_config.settings.acks == "all":
             offsets.start()
@@ -193,7 +193,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     kafka = [brokers.addresses_of(listener) for listener in listeners]
     modules = [HANDLERS, *([run_config.module] if run_config.module else [])]
     # Simulates clock and disk faults inside each node's processes.
-    machines = Machines(folder / "machines", [f"node{number + 1}" for number in range(run_config.nodes)])
+    machines = SimulatedMachines(folder / "machines", [f"node{number + 1}" for number in range(run_config.nodes)])
     workers = run_config.settings.workers or 1
     special_node = f"node{run_config.nodes}"  # the only node with the handler `chaos_special`
     cluster = LocalCluster(
@@ -352,25 +352,25 @@ def _await_recovery(
             for key, task_type in task_types.items()
             if not is_settled(task_type, states.get(key, TaskState.UNKNOWN))
         ]
-        explained = _explain(client, unsettled[:EXPLAINED_MAX])
+        explanations = _explain(client, unsettled[:EXPLAINED_MAX])
         schedule_firings = end_schedule(client, effects, max(deadline, time.monotonic() + CLIENT_TIMEOUT_S))
     sandbox.orders.end(partial(read_effects, effects), deadline)
     return History(
         accepted=submitter.accepted,
         effects=(),
         states=states,
-        explained=explained,
+        explanations=explanations,
         unready_nodes=unready_nodes,
         accepts_submits=accepts_submits,
         refused=submitter.refused,
         faults=faults,
         recovery_timeout_s=RECOVERY_TIMEOUT_S,
-        fired=schedule_firings,
+        schedule_firings=schedule_firings,
         cancelled=submitter.cancelled,
-        committed=sandbox.orders.committed,
-        rolled_back=sandbox.orders.rolled_back,
-        in_outbox=sandbox.orders.in_outbox(),
-        limit=LIMIT,
+        committed_orders=sandbox.orders.committed,
+        rolled_back_orders=sandbox.orders.rolled_back,
+        outbox_times=sandbox.orders.outbox_times(),
+        concurrency_limit=LIMIT,
         backlog_released_s=backlog_released_s,
         leaks=excessive_resource_use(sandbox.processes()),
     )
@@ -395,13 +395,13 @@ def _await_settled(client: Client, task_types: Mapping[int, TaskType], deadline:
 
 def _explain(client: Client, keys: Sequence[int]) -> dict[int, str]:
     """Return the cluster's explanation of why each of these tasks has not finished."""
-    explained: dict[int, str] = {}
+    explanations: dict[int, str] = {}
     for key in keys:
         try:
-            explained[key] = " ".join(why.sentence for why in client.explain(key).whys)
+            explanations[key] = " ".join(why.sentence for why in client.explain(key).whys)
         except QuorateError as error:
-            explained[key] = str(error)
-    return explained
+            explanations[key] = str(error)
+    return explanations
 
 
 @contextmanager

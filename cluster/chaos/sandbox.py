@@ -21,7 +21,7 @@ from signal import SIGABRT, SIGKILL, Signals
 import psutil
 
 from quorate.cluster.chaos.brokers import Brokers
-from quorate.cluster.chaos.injection.machines import Machines
+from quorate.cluster.chaos.injection.machines import SimulatedMachines
 from quorate.cluster.chaos.injection.network import Network
 from quorate.cluster.chaos.load.orders import Orders
 from quorate.cluster.client.client import Client
@@ -61,7 +61,7 @@ class Sandbox:
         cluster: LocalCluster,
         brokers: Brokers,
         network: Network,
-        machines: Machines,
+        machines: SimulatedMachines,
         orders: Orders,
         grace_s: float,
     ) -> None:

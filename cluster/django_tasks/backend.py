@@ -101,7 +101,7 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
         """
         self.validate_task(task)
         now_ms = time.time_ns() // 1_000_000
-        secret, *_former_secrets = results.secrets()
+        secret, *_former_secrets = results.signing_secrets()
         result = results.new_result(task, "", now_ms, args, kwargs)  # its ID is set below, once the key is known
         new_task = _new_task(task, result.args, result.kwargs, now_ms)
         mode, database, client = self._options["ENQUEUE"], self._options["DATABASE"], self.client
@@ -139,9 +139,9 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
             QuorateError: The cluster could not be queried.
         """
         result_id = str(result_id)
-        if (parsed_id := verified(result_id, list(declared), results.secrets())) is None:
+        if (parsed_id := verified(result_id, list(declared), results.signing_secrets())) is None:
             load_tasks()  # this process may not have imported the task yet
-            parsed_id = verified(result_id, list(declared), results.secrets())
+            parsed_id = verified(result_id, list(declared), results.signing_secrets())
         if parsed_id is None:
             raise api.TaskResultDoesNotExist(f"{result_id[:64]!r} is not the ID of a task of this project")
         if not parsed_id.key:

@@ -33,12 +33,12 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _OWN_ERRORS = ("cluster.values.errors.", "consensus.errors.", "executor.errors.")
 
 
-def secrets() -> list[bytes]:
+def signing_secrets() -> list[bytes]:
     """Return the secret that signs result IDs, followed by the former secrets, which are still accepted."""
     return [force_bytes(one) for one in (settings.SECRET_KEY, *settings.SECRET_KEY_FALLBACKS)]
 
 
-def moment(at_ms: int) -> datetime | None:
+def datetime_from_ms(at_ms: int) -> datetime | None:
     """Convert Unix milliseconds to a datetime, or 0 to None. As with `timezone.now()`, it is naive without `USE_TZ`."""
     if not at_ms:
         return None
@@ -52,7 +52,7 @@ def new_result(task: Any, result_id: str, enqueued_ms: int, args: Sequence[Any],
         task=task,
         id=result_id,
         status=api.Status.READY,
-        enqueued_at=moment(enqueued_ms),
+        enqueued_at=datetime_from_ms(enqueued_ms),
         started_at=None,
         last_attempted_at=None,
         finished_at=None,
@@ -70,18 +70,24 @@ def update(result: Any, **changes: Any) -> None:
         object.__setattr__(result, name, value)
 
 
-def note_start(result: Any, attempt: int, worker: str, started_ms: int) -> None:
+def set_running(result: Any, attempt: int, worker: str, started_ms: int) -> None:
     """Record the latest attempt. Django counts attempts by their workers, so unknown workers are listed as ""."""
     worker_ids = [""] * (min(attempt, ATTEMPTS_MAX) - 1) + [worker]
-    started = moment(started_ms)
+    started = datetime_from_ms(started_ms)
     update(result, status=api.Status.RUNNING, worker_ids=worker_ids, started_at=started, last_attempted_at=started)
 
 
-def note_end(result: Any, run: Run) -> None:
+def set_finished(result: Any, run: Run) -> None:
     """Record the return value or error of the latest attempt."""
     errors = [api.TaskError(exception_class_path=run.error_class, traceback=run.traceback)] if run.error_class else []
     status = api.Status.FAILED if errors else api.Status.SUCCESSFUL
-    update(result, status=status, errors=errors, finished_at=moment(run.finished_ms), _return_value=run.return_value)
+    update(
+        result,
+        status=status,
+        errors=errors,
+        finished_at=datetime_from_ms(run.finished_ms),
+        _return_value=run.return_value,
+    )
 
 
 def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any:
@@ -96,15 +102,17 @@ def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any
         case TaskState.DELAYED | TaskState.WAITING | TaskState.RETRYING:
             update(result, worker_ids=[""] * min(status.attempt, ATTEMPTS_MAX))
         case TaskState.RUNNING | TaskState.IN_DOUBT:
-            note_start(result, status.attempt, status.node or "", started_ms=0)
+            set_running(result, status.attempt, status.node or "", started_ms=0)
         case TaskState.CANCELLED:
-            note_end(result, Run(error_class="quorate.WasCancelled", traceback="the task was cancelled or purged"))
+            set_finished(result, Run(error_class="quorate.WasCancelled", traceback="the task was cancelled or purged"))
         case TaskState.EXPIRED:
-            note_end(result, Run(error_class="quorate.TaskDead", traceback="the task expired before it could start"))
+            set_finished(
+                result, Run(error_class="quorate.TaskDead", traceback="the task expired before it could start")
+            )
         case TaskState.DONE | TaskState.DEAD:
             run = _returned(client, parsed_id.key) if status.state is TaskState.DONE else _dead(client, status)
-            note_start(result, run.attempts, run.worker, run.started_ms)
-            note_end(result, run)
+            set_running(result, run.attempts, run.worker, run.started_ms)
+            set_finished(result, run)
             update(result, args=run.args, kwargs=run.kwargs)
     return result
 

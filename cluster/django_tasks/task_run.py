@@ -17,7 +17,13 @@ from django.core.exceptions import ImproperlyConfigured
 from quorate.cluster.django_tasks import api
 from quorate.cluster.django_tasks.records import ARGUMENT_BYTES_MAX, Call, Run, as_dict
 from quorate.cluster.django_tasks.result_ids import ResultId
-from quorate.cluster.django_tasks.results import moment, new_result, note_end, note_start, secrets
+from quorate.cluster.django_tasks.results import (
+    datetime_from_ms,
+    new_result,
+    set_finished,
+    set_running,
+    signing_secrets,
+)
 from quorate.executor import Context, RetryLater, encode_arguments, encode_value
 from quorate.executor.worker_process.calls import TRACEBACK_CHARS_MAX, utf8_safe
 
@@ -48,7 +54,7 @@ class TaskRun:
         call = Call.decode(context.metadata)  # the options it was enqueued with; None unless Django enqueued it
         task = task if call is None else _as_enqueued(task, call)
         result_id = ResultId(task.module_path, context.key, 0 if call is None else call.enqueued_ms)
-        secret, *_former_secrets = secrets()
+        secret, *_former_secrets = signing_secrets()
 
         self._result = result = new_result(task, result_id.signed(secret), result_id.enqueued_ms, args, kwargs)
         self._function, self._kwargs, self._has_returned = task.func, kwargs, False
@@ -59,7 +65,7 @@ class TaskRun:
         if len(encode_arguments(args, kwargs)) <= ARGUMENT_BYTES_MAX:
             # `result` has its own copies of the arguments, which the function cannot modify.
             self._run = replace(self._run, args=result.args, kwargs=result.kwargs)
-        note_start(result, self._run.attempts, self._run.worker, self._run.started_ms)
+        set_running(result, self._run.attempts, self._run.worker, self._run.started_ms)
 
     def run(self) -> dict[str, Any]:
         """Call the function, and return the result to store. Its exceptions propagate to the retry policy."""
@@ -101,13 +107,13 @@ class TaskRun:
         run = replace(self._run, return_value=api.normalize_json(value), finished_ms=_now_ms())
         encode_value(as_dict(run))  # called only to raise if the run cannot be stored
         self._run = run
-        note_end(self._result, run)
+        set_finished(self._result, run)
 
     def _failed(self, error: Exception) -> None:
         name = f"{type(error).__module__}.{type(error).__qualname__}"
         traceback = utf8_safe("".join(format_exception(error))[-TRACEBACK_CHARS_MAX:])
         self._run = replace(self._run, error_class=name, traceback=traceback, finished_ms=_now_ms())
-        note_end(self._result, self._run)
+        set_finished(self._result, self._run)
 
 
 def _as_enqueued(task: Any, call: Call) -> Any:
@@ -116,7 +122,7 @@ def _as_enqueued(task: Any, call: Call) -> Any:
         return task.using(
             priority=call.priority,
             queue_name=call.queue_name,
-            run_after=moment(call.run_after_ms),
+            run_after=datetime_from_ms(call.run_after_ms),
             backend=call.backend,
         )
     return task

@@ -39,7 +39,7 @@ class Database(Protocol):
     def is_in_transaction(self) -> bool:
         """Return whether a transaction is open, or the next statement will start one."""
 
-    def wait_for(self, call: Callable[[], T]) -> T:
+    def run_blocking(self, call: Callable[[], T]) -> T:
         """Return the result of a blocking call, without blocking the event loop of an asynchronous driver."""
 
     def commit(self) -> None: ...
@@ -111,7 +111,7 @@ class _Cursors:
         self.rollback = connection.rollback
         self.close = connection.close
 
-    def wait_for(self, call: Callable[[], T]) -> T:
+    def run_blocking(self, call: Callable[[], T]) -> T:
         return call()
 
     def _execute(self, statement: str, values: Values | Sequence[Values]) -> list[tuple[Any, ...]]:
@@ -180,7 +180,7 @@ class _SqlAlchemy:
     def is_in_transaction(self) -> bool:
         return not commits_itself(self._connection().connection.dbapi_connection)
 
-    def wait_for(self, call: Callable[[], T]) -> T:
+    def run_blocking(self, call: Callable[[], T]) -> T:
         connection = self._connection()
         if not connection.dialect.is_async:
             return call()

@@ -258,8 +258,8 @@ class Outbox:
         if not rows:
             return []
         without_key = [row for row in rows if not row["task_key"]]
-        # Reserving keys may block. `wait_for` makes the call without blocking the event loop of an async driver.
-        has_keys = database.wait_for(partial(self._assign_keys, without_key))
+        # Reserving keys may block. `run_blocking` makes the call without blocking the event loop of an async driver.
+        has_keys = database.run_blocking(partial(self._assign_keys, without_key))
         database.execute(self._table.insert, rows)
         return [row["task_key"] for row in rows] if has_keys else None
 

@@ -33,7 +33,7 @@ from quorate.cluster.values.timing import times_of
 
 TABLE = "quorate_outbox"
 FORMAT = 1  # the row format; increase it if an older relay would misread new rows
-ROUND_BYTES_MAX = 16_000_000  # bytes of task arguments that a relay takes in one batch
+BATCH_BYTES_MAX = 16_000_000  # bytes of task arguments that a relay takes in one batch
 RETRY_MS = 1000  # retry delay while the cluster is unavailable; other rows go first meanwhile
 # Applications are often deployed before their handlers, so a refused task may be accepted later. It is retried after 1,
 # 2, 4, ... seconds, for 17 minutes in total.
@@ -132,8 +132,8 @@ def row_of(values: Sequence[Any]) -> OutboxRow:
 
 
 def rows_that_fit(lengths: Sequence[int]) -> int:
-    """Return how many leading rows fit in `ROUND_BYTES_MAX`, at least one."""
-    return max(1, bisect_right(list(accumulate(lengths)), ROUND_BYTES_MAX))
+    """Return how many leading rows fit in `BATCH_BYTES_MAX`, at least one."""
+    return max(1, bisect_right(list(accumulate(lengths)), BATCH_BYTES_MAX))
 
 
 class RowUpdate(NamedTuple):

@@ -36,7 +36,7 @@ from quorate.cluster.outbox.outbox_table import (
     task_of,
     update_after_submit,
 )
-from quorate.cluster.outbox.row_order import OrderedRow, postponed
+from quorate.cluster.outbox.row_order import OrderedRow, postpone_blocked_rows
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.task import NewTask, Submitted
@@ -182,7 +182,7 @@ class Relay:
         updates = {row.id: task for row, task in converted if isinstance(task, RowUpdate)}
         # Postpone the rows that would overtake an earlier row with the same order key that is not in this batch.
         if ordered := {row.id: row for row, task in converted if isinstance(task, NewTask) and task.order_key}:
-            updates |= postponed(ordered, self._rows_with_order_key(database, max(ordered)), int(now_ms))
+            updates |= postpone_blocked_rows(ordered, self._rows_with_order_key(database, max(ordered)), int(now_ms))
             if database.is_sqlite:
                 database.rollback()
         tasks = [(row, task) for row, task in converted if isinstance(task, NewTask) and row.id not in updates]

@@ -18,7 +18,9 @@ GIVEN_UP_MS = 10_000  # the earlier row waits for an operator
 OrderedRow = tuple[str, str, int | None]  # the ID, options and `try_ms` of a row that has an order key
 
 
-def postponed(batch: Mapping[str, OutboxRow], earlier: Iterable[OrderedRow], now_ms: int) -> dict[str, RowUpdate]:
+def postpone_blocked_rows(
+    batch: Mapping[str, OutboxRow], earlier: Iterable[OrderedRow], now_ms: int
+) -> dict[str, RowUpdate]:
     """Return the new values of the rows in `batch` that must wait for a row outside it. `earlier` is sorted by ID."""
     order_keys = {row_id: order_key_of(row.options) for row_id, row in batch.items()}
     # For each order key, find the oldest row outside the batch.

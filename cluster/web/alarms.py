@@ -18,19 +18,19 @@ from quorate.cluster.web.node_calls import NodeResponse
 STALL_S = 60.0  # a lane is stalled if a task has waited this long and none is running
 
 
-class Level(StrEnum):
-    """The severity of an alarm, from highest to lowest: an error, a warning or a notice."""
+class Severity(StrEnum):
+    """The severity of an alarm, from highest to lowest. The values are sent to the browser."""
 
-    BAD = "bad"  # work is blocked, or soon may be
-    ODD = "odd"  # an operator should investigate
-    NOTE = "note"  # an intended state, such as a pause
+    ERROR = "bad"  # work is blocked, or soon may be
+    WARNING = "odd"  # an operator should investigate
+    NOTICE = "note"  # an intended state, such as a pause
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
     """One alarm. `page` names the page of the web UI that has the details, or is "" if there is none."""
 
-    level: Level
+    level: Severity
     text: str
     page: str
 
@@ -51,7 +51,7 @@ def alarms(
         *_lane_alarms([response.value for response in lanes if response.value is not None], now_ms),
         *_task_alarms(nodes, handlers),
     ]
-    return sorted(found, key=lambda alarm: list(Level).index(alarm.level))
+    return sorted(found, key=lambda alarm: list(Severity).index(alarm.level))
 
 
 def _member_alarms(
@@ -59,10 +59,12 @@ def _member_alarms(
 ) -> Iterator[Alarm]:
     views = [response.value for response in nodes if response.value is not None]
     for finding in diagnose(views, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
-        yield _alarm(Level.BAD if finding.is_wrong else Level.ODD, f"{finding.about}: {finding.sentence}", "")
+        yield _alarm(
+            Severity.ERROR if finding.is_wrong else Severity.WARNING, f"{finding.about}: {finding.sentence}", ""
+        )
     quorum = len(nodes) // 2 + 1
     if len(views) < len(nodes) and len(views) == quorum:
-        yield _alarm(Level.BAD, "If one more node fails, the cluster loses its quorum.", "")
+        yield _alarm(Severity.ERROR, "If one more node fails, the cluster loses its quorum.", "")
 
 
 def _lane_alarms(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
@@ -72,12 +74,12 @@ def _lane_alarms(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
         waiting, running = sum(load.waiting for load in loads), sum(load.running for load in loads)
         since_ms = min((load.waits_since_ms for load in loads if load.waits_since_ms), default=0)
         if is_paused:
-            yield _alarm(Level.NOTE, f"Lane {lane} is paused.", "limits")
+            yield _alarm(Severity.NOTICE, f"Lane {lane} is paused.", "limits")
         elif waiting and not running and since_ms and now_ms - since_ms > STALL_S * 1000:
             text = (
                 f"Lane {lane} is stalled: {waiting:,} tasks are queued and none is running, although it is not paused."
             )
-            yield _alarm(Level.BAD, text, "lanes")
+            yield _alarm(Severity.ERROR, text, "lanes")
 
 
 def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
@@ -85,15 +87,15 @@ def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView
     counters = next((response.value.counters for response in nodes if response.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
         text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."
-        yield _alarm(Level.ODD, text, "doubts")
+        yield _alarm(Severity.WARNING, text, "doubts")
     if dead := counters.get("dead_open", 0):
-        yield _alarm(Level.ODD, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
+        yield _alarm(Severity.WARNING, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
     if double_effects := counters.get("double_effects", 0):
-        yield _alarm(Level.ODD, f"{double_effects:,} tasks may have taken effect twice.", "doubts")
+        yield _alarm(Severity.WARNING, f"{double_effects:,} tasks may have taken effect twice.", "doubts")
     for one in () if handlers is None else handlers.waiting:
         text = f"{one.tasks:,} tasks are queued for the handler {one.handler}, which no node has. Deploy or rename it."
-        yield _alarm(Level.ODD, text, "handlers")
+        yield _alarm(Severity.WARNING, text, "handlers")
 
 
-def _alarm(level: Level, text: str, page: str) -> Alarm:
+def _alarm(level: Severity, text: str, page: str) -> Alarm:
     return Alarm(level=level, text=text, page=page)

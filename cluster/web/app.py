@@ -31,8 +31,8 @@ from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.web.actions import ACTIONS, Messages, parameters_for_log
-from quorate.cluster.web.admission import Admission, json_bytes
 from quorate.cluster.web.api.routes import HttpApi
+from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
 from quorate.cluster.web.feeds import Feeds
 from quorate.cluster.web.lists import LISTS
 from quorate.cluster.web.live_parts import live_parts
@@ -63,7 +63,7 @@ class WebApp:
     """Builds the ASGI application, `app`. Until the node has started, it serves only probes and static files."""
 
     def __init__(self, settings: NodeSettings, node: Node, access: PageAccess) -> None:
-        self._node, self._admission = node, Admission(node, access)
+        self._node, self._authorizer = node, RequestAuthorizer(node, access)
         self._metrics = NodeMetrics(node)
         self._calls = NodeCalls(settings, node)
         self._feeds = Feeds(live_parts(self._calls))
@@ -77,7 +77,7 @@ class WebApp:
             Route("/live", self._with_visitor(self._live)),
             Route("/list/{name}", self._with_visitor(self._list)),
             Route("/act", self._act, methods=["POST"]),
-            Mount("/api/v1", HttpApi(self._admission, self._calls).app),
+            Mount("/api/v1", HttpApi(self._authorizer, self._calls).app),
         ]
         handlers: dict[Any, Any] = {HTTPException: _http_error}
         handlers |= dict.fromkeys((QuorateError, ConsensusError, ExecutorError), _cluster_error)
@@ -93,7 +93,7 @@ class WebApp:
 
     def _serve_metrics(self, request: Request) -> Response:
         """Serve the metrics. This waits for the node's threads, so it is not async and runs in a worker thread."""
-        self._admission.visitor(request)
+        self._authorizer.authorize(request)
         text, content_type = self._metrics.text(request.headers.get("accept", ""))
         return Response(text, media_type=content_type)
 
@@ -109,17 +109,17 @@ class WebApp:
             response.delete_cookie(COOKIE, **cookie)
             return response
         if request.method == "POST":
-            visitor = self._admission.log_in(str((await _body(request)).get("token", "")).strip())
+            visitor = self._authorizer.log_in(str((await _body(request)).get("token", "")).strip())
             response = JSONResponse(_session_json(visitor))
             response.set_cookie(COOKIE, visitor.token, **cookie)
             return response
-        return JSONResponse(_session_json(self._admission.visitor(request)))
+        return JSONResponse(_session_json(self._authorizer.authorize(request)))
 
     def _with_visitor(self, endpoint: Endpoint) -> Callable[[Request], Awaitable[Response]]:
         """Wrap an endpoint so that it requires read access and receives the authenticated user, the `Visitor`."""
 
         async def admitted(request: Request) -> Response:
-            return await endpoint(request, self._admission.visitor(request))
+            return await endpoint(request, self._authorizer.authorize(request))
 
         return admitted
 
@@ -144,7 +144,7 @@ class WebApp:
 
         Each line is a JSON object with a progress message in "told", or with an "error".
         """
-        visitor = self._admission.visitor(request, Role.OPERATE)
+        visitor = self._authorizer.authorize(request, Role.OPERATE)
         params = await _body(request)
         act = ACTIONS.get(str(params.get("act")))
         if act is None:

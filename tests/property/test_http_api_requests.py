@@ -16,7 +16,7 @@ from quorate.cluster.rpc import wire
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.refusals import refuse_options
 from quorate.cluster.web.api.openapi import openapi_document
-from quorate.cluster.web.api.requests import WAIT_MAX_S, submitted_task, wait_s_of
+from quorate.cluster.web.api.requests import WAIT_MAX_S, parse_wait_s, submitted_task
 from quorate.executor import decode_arguments
 from tests.openapi_check import validator
 
@@ -93,7 +93,7 @@ def test_a_valid_body_keeps_its_values(arguments: Any, texts: Any, seconds: Any,
 @example("1m")
 def test_a_wait_is_refused_or_bounded(text: str) -> None:
     with suppress(Refused):
-        assert 0 <= wait_s_of(text) <= WAIT_MAX_S
+        assert 0 <= parse_wait_s(text) <= WAIT_MAX_S
 
 
 def test_a_key_must_be_a_string_because_javascript_rounds_numbers() -> None:

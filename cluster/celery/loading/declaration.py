@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from quorate.cluster.celery.differences import warn_once
-from quorate.cluster.celery.loading.pydantic_tasks import with_models
+from quorate.cluster.celery.loading.pydantic_tasks import with_pydantic_validation
 from quorate.cluster.celery.loading.task_options import handler_options, mentions_retry
 from quorate.cluster.celery.publishing.submits import Application
 from quorate.cluster.celery.running.worker_run import WorkerRun
@@ -38,7 +38,7 @@ def task_class(
 
     As in Celery, `run` and all options are class attributes, so `base.__init__` can use them.
     """
-    run = with_models(function, options) if options.get("pydantic") else function
+    run = with_pydantic_validation(function, options) if options.get("pydantic") else function
     is_bound = bool(options.get("bind"))
     attributes = {
         "app": app,

@@ -10,7 +10,7 @@ from types import NoneType
 from typing import Any, Optional, get_args, get_type_hints
 
 
-def with_models(function: Callable[..., Any], options: Mapping[str, Any]) -> Callable[..., Any]:
+def with_pydantic_validation(function: Callable[..., Any], options: Mapping[str, Any]) -> Callable[..., Any]:
     """Wrap `function` to validate the arguments that are annotated with a model, and to dump a returned model."""
     base, signature = import_module("pydantic").BaseModel, inspect.signature(function)
     validation = {"strict": options.get("pydantic_strict", False), "context": options.get("pydantic_context")}

@@ -69,7 +69,7 @@ def is_expired_retry(error: str | None, classes: tuple[str, ...]) -> bool:
     return not classes and _EXPIRED_RETRY.match(error or "") is not None
 
 
-def raised_by(dead: TaskDead) -> BaseException:
+def exception_of_dead_task(dead: TaskDead) -> BaseException:
     """Return the exception that the task raised, or `dead` itself if the exception cannot be rebuilt."""
     if dead.was(TaskTimedOut) and dead.was(exceptions.TimeLimitExceeded):
         return TimeLimitExceeded(str(dead).partition("\n")[0])

@@ -50,7 +50,7 @@ class ExceptionInfo(NamedTuple):
         return self.traceback
 
 
-class Hooks(Backoff, Protocol):
+class RunnableTask(Backoff, Protocol):
     """The parts of a Celery `Task` that a run uses: its function (`callee`), hooks and retry options."""
 
     app: Application
@@ -69,7 +69,7 @@ class Hooks(Backoff, Protocol):
     def after_return(self, status: str, retval: Any, task_id: str, args: Any, kwargs: Any, einfo: Any) -> None: ...
 
 
-def run(task: Hooks, request: Request) -> Any:
+def run(task: RunnableTask, request: Request) -> Any:
     """Run the task and return its value. Raises the task's exception, or `Retry`."""
     with running(request), _Attempt(task, request) as attempt:
         try:
@@ -80,7 +80,7 @@ def run(task: Hooks, request: Request) -> Any:
         return attempt.succeeded(value)
 
 
-async def run_awaited(task: Hooks, request: Request) -> Any:
+async def run_awaited(task: RunnableTask, request: Request) -> Any:
     """Like `run`, for a coroutine function."""
     with running(request), _Attempt(task, request) as attempt:
         try:
@@ -94,7 +94,7 @@ async def run_awaited(task: Hooks, request: Request) -> Any:
 class _Attempt:
     """Calls the hooks and signals of one run. As a context manager, it sends `task_prerun` and `task_postrun`."""
 
-    def __init__(self, task: Hooks, request: Request) -> None:
+    def __init__(self, task: RunnableTask, request: Request) -> None:
         self._task, self._request = task, request
         self._started_s, self._value = time.monotonic(), None
         self._call = {"task_id": request.id, "args": request.args, "kwargs": request.kwargs}

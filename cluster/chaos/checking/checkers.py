@@ -215,8 +215,10 @@ def find_over_limit(history: History) -> list[Violation]:
     violations: list[Violation] = []
     for at_s, change, key in events:
         running += change
-        if change > 0 and running > history.limit:
-            message = f"{running} tasks ran concurrently at time {at_s:.3f}, but the limit is {history.limit}"
+        if change > 0 and running > history.concurrency_limit:
+            message = (
+                f"{running} tasks ran concurrently at time {at_s:.3f}, but the limit is {history.concurrency_limit}"
+            )
             violations.append(Violation(message=message, keys=(key,)))
     return violations
 
@@ -245,7 +247,7 @@ def find_out_of_order(history: History) -> list[Violation]:
 
 def find_wrong_firings(history: History) -> list[Violation]:
     """Check that the schedule ran once for every second, and as many times as the cluster reports."""
-    if history.fired is None:
+    if history.schedule_firings is None:
         return [
             Violation(
                 message=f"the schedule could not be read within {history.recovery_timeout_s:g} s of the last fault"
@@ -259,8 +261,10 @@ def find_wrong_firings(history: History) -> list[Violation]:
         for at_ms in sorted({*expected_ms, *runs})
         if runs[at_ms] != 1 or at_ms not in expected_ms
     ]
-    if len(runs) != history.fired:
-        violations.append(Violation(message=f"the schedule fired {history.fired} times, but {len(runs)} firings ran"))
+    if len(runs) != history.schedule_firings:
+        violations.append(
+            Violation(message=f"the schedule fired {history.schedule_firings} times, but {len(runs)} firings ran")
+        )
     return violations
 
 
@@ -271,11 +275,11 @@ def find_wrong_orders(history: History) -> list[Violation]:
     which the task is submitted.
     """
     ran = executed_orders(history)
-    missing = history.committed - ran - orders_at_risk(history)
+    missing = history.committed_orders - ran - orders_at_risk(history)
     lost = [Violation(message=f"order {number} was committed, but its task never ran") for number in missing]
     unwanted = [
         Violation(message=f"the task of order {number} ran, although the order was rolled back")
-        for number in ran & history.rolled_back
+        for number in ran & history.rolled_back_orders
     ]
     return lost + unwanted
 
@@ -323,7 +327,7 @@ def find_recovery_failures(history: History) -> list[Violation]:
     for submit in durable_submits(history):
         state = history.states.get(submit.key, TaskState.UNKNOWN)
         if not is_settled(submit.task_type, state):
-            why = history.explained.get(submit.key, "")
+            why = history.explanations.get(submit.key, "")
             message = (
                 f"task {submit.key} ({submit.task_type.value}) was still {state.value} {overdue}{why and ': '}{why}"
             )

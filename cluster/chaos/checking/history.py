@@ -134,16 +134,16 @@ class History:
         accepts_submits: Whether the last submit was answered in time.
         refused: The error message, if a valid submit was refused.
         recovery_timeout_s: The time allowed for recovery after the last fault.
-        explained: The cluster's explanation of why a task is unfinished, by key, for a limited number of tasks.
+        explanations: The cluster's explanation of why a task is unfinished, by key, for a limited number of tasks.
         started_s: When fault injection could start.
         user_effect_counts: The number of effects of the user's handler, by submit number. None unless the `--witness`
             option says where to read those effects.
         user_guarantee: The guarantee of the user's handler.
-        fired: The schedule's number of firings according to the cluster, or None if it could not be read.
+        schedule_firings: How often the schedule fired according to the cluster, or None if that could not be read.
         cancelled: The keys that the cluster reported as cancelled before they started.
-        committed, rolled_back: The numbers of the orders that were committed, and of those that were rolled back.
-        in_outbox: By order number, when its task was written to the outbox and when it was relayed to the cluster.
-        limit: The concurrency limit of the limited tasks.
+        committed_orders, rolled_back_orders: Order numbers, by the outcome of their database transaction.
+        outbox_times: By order number, when its task was written to the outbox and when it was relayed to the cluster.
+        concurrency_limit: How many tasks of the type `LIMITED` may run concurrently.
         leaks: Descriptions of leaked resources.
         offset_samples: The samples of which tasks a crash would have redelivered, oldest first.
         backlog_released_s: When the rate limit of the backlog was cleared.
@@ -160,16 +160,16 @@ class History:
     refused: str = ""
     faults: Sequence[InjectedFault] = ()
     recovery_timeout_s: float = 60.0
-    explained: Mapping[int, str] = field(default_factory=dict)
+    explanations: Mapping[int, str] = field(default_factory=dict)
     started_s: float = 0.0
     user_effect_counts: Mapping[int, int] | None = None
     user_guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
-    fired: int | None = 0
+    schedule_firings: int | None = 0
     cancelled: Set[int] = frozenset()
-    committed: Set[int] = frozenset()
-    rolled_back: Set[int] = frozenset()
-    in_outbox: Mapping[int, tuple[float, float]] = field(default_factory=dict)
-    limit: int = 0
+    committed_orders: Set[int] = frozenset()
+    rolled_back_orders: Set[int] = frozenset()
+    outbox_times: Mapping[int, tuple[float, float]] = field(default_factory=dict)
+    concurrency_limit: int = 0
     leaks: Sequence[str] = ()
     offset_samples: Sequence[OffsetSample] = ()
     backlog_released_s: float = 0.0

@@ -56,7 +56,7 @@ def orders_at_risk(history: History) -> set[int]:
     failover_times = [fault.began_s for fault in history.faults if fault.may_lose]
     return {
         number
-        for number, (written_s, relayed_s) in history.in_outbox.items()
+        for number, (written_s, relayed_s) in history.outbox_times.items()
         if any(written_s <= at_s + BROKER_DEATH_S and relayed_s >= at_s - REPLICATION_S for at_s in failover_times)
     }
 

@@ -48,7 +48,7 @@ class MachineState(NamedTuple):
     flush_errno: int = 0
 
 
-class Machines:
+class SimulatedMachines:
     """Controls the simulated clock and disk of each node. `folder` must not exist yet."""
 
     def __init__(self, folder: Path, names: Iterable[str]) -> None:

@@ -89,7 +89,7 @@ class Orders:
                 return
             time.sleep(POLL_S)
 
-    def in_outbox(self) -> dict[int, tuple[float, float]]:
+    def outbox_times(self) -> dict[int, tuple[float, float]]:
         """Return when each relayed order's task entered and left the outbox, by order number."""
         with closing(self._connect()) as connection:
             rows = connection.execute("SELECT number, written_s, relayed_s FROM orders WHERE relayed_s IS NOT NULL")

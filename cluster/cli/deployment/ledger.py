@@ -72,7 +72,7 @@ def restore(
     prefix: Annotated[
         str, typer.Option(help="Prefix of the Kafka topic names, as for `quorate node`.", envvar="QUORATE_PREFIX")
     ] = "quorate",
-    is_sure: YesOption = False,
+    is_confirmed: YesOption = False,
 ) -> None:
     """Restore a ledger as a single-node cluster, after a quorum of the nodes' disks is permanently lost.
 
@@ -89,7 +89,7 @@ def restore(
         if kafka or kafka_config:
             access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))
             _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
-        if not is_sure:
+        if not is_confirmed:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
         # The ledger stores the cluster's identity under reserved unique values. Without them, the restored node takes
         # over the Kafka topics as a new cluster would, and so issues only keys above those that are already in Kafka.

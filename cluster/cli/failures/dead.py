@@ -123,7 +123,7 @@ def retry_dead(
     since: SinceOption = "",
     error: ErrorOption = "",
     outcome: OutcomeOption = "",
-    all_of_them: AllOption = False,
+    select_all: AllOption = False,
     yes: YesOption = False,
     who: WhoOption = None,
     json_output: JsonOption = False,
@@ -132,8 +132,8 @@ def retry_dead(
 
     If the command is interrupted, run it again. No task is retried twice.
     """
-    selection = _required_filter(names, handler, since, error, outcome, all_of_them)
-    _confirm("Retry", selection, is_sure=yes or json_output)
+    selection = _required_filter(names, handler, since, error, outcome, select_all)
+    _confirm("Retry", selection, is_confirmed=yes or json_output)
     _retry_or_discard(client, "retry", selection, who, json_output)
 
 
@@ -146,7 +146,7 @@ def discard_dead(
     since: SinceOption = "",
     error: ErrorOption = "",
     outcome: OutcomeOption = "",
-    all_of_them: AllOption = False,
+    select_all: AllOption = False,
     yes: YesOption = False,
     who: WhoOption = None,
     json_output: JsonOption = False,
@@ -155,8 +155,8 @@ def discard_dead(
 
     Their records are kept, so `quorate dead show KEY` still finds them.
     """
-    selection = _required_filter(names, handler, since, error, outcome, all_of_them)
-    _confirm("Discard", selection, is_sure=yes or json_output)
+    selection = _required_filter(names, handler, since, error, outcome, select_all)
+    _confirm("Discard", selection, is_confirmed=yes or json_output)
     _retry_or_discard(client, "discard", selection, who, json_output)
 
 
@@ -210,10 +210,10 @@ def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[Dea
 
 
 def _required_filter(
-    names: list[str] | None, handler: str, since: str, error: str, outcome: str, all_of_them: bool
+    names: list[str] | None, handler: str, since: str, error: str, outcome: str, select_all: bool
 ) -> DeadFilter:
     """Like `_filter`, but refuse an empty selection unless --all was given."""
-    if not (names or handler or since or error or outcome or all_of_them):
+    if not (names or handler or since or error or outcome or select_all):
         raise Refused("no tasks selected: give task keys, --handler, --since, --error, --outcome or --all")
     return _filter(names, handler, since, error, outcome)
 
@@ -245,9 +245,9 @@ def _filter(names: list[str] | None, handler: str, since: str, error: str, outco
     )
 
 
-def _confirm(action: str, selection: DeadFilter, *, is_sure: bool) -> None:
-    """Ask for confirmation, unless the user named the tasks individually or passed --yes or --json (`is_sure`)."""
-    if is_sure or selection.keys or selection.places:
+def _confirm(action: str, selection: DeadFilter, *, is_confirmed: bool) -> None:
+    """Ask for confirmation, unless the user named the tasks individually or passed --yes or --json."""
+    if is_confirmed or selection.keys or selection.places:
         return
     conditions = (
         f"of {selection.handler}" if selection.handler else "",

@@ -89,13 +89,13 @@ def retry(
     client: Client,
     database: DatabaseOption,
     ids: IdsArgument = None,
-    all_of_them: AllOption = False,
+    select_all: AllOption = False,
     table: TableOption = TABLE,
 ) -> None:
     """Have the relay submit refused tasks again."""
     with _connected(database, table) as connection:
         task_outbox = Outbox(client, table=table)
-        selected = _selected_ids(task_outbox, connection, ids, all_of_them)
+        selected = _selected_ids(task_outbox, connection, ids, select_all)
         task_outbox.retry(connection, selected)
         connection.commit()
     echo(f"{counted(len(selected), 'task')} will be resubmitted")
@@ -107,13 +107,13 @@ def discard(
     client: Client,
     database: DatabaseOption,
     ids: IdsArgument = None,
-    all_of_them: AllOption = False,
+    select_all: AllOption = False,
     table: TableOption = TABLE,
 ) -> None:
     """Delete refused tasks from the outbox without running them."""
     with _connected(database, table) as connection:
         task_outbox = Outbox(client, table=table)
-        selected = _selected_ids(task_outbox, connection, ids, all_of_them)
+        selected = _selected_ids(task_outbox, connection, ids, select_all)
         task_outbox.discard(connection, selected)
         connection.commit()
     echo(f"{counted(len(selected), 'task')} discarded")
@@ -126,9 +126,9 @@ def sql(table: TableOption = TABLE) -> None:
         echo(f"{OutboxTable(table).create};")
 
 
-def _selected_ids(task_outbox: Outbox, connection: Any, ids: list[str] | None, all_of_them: bool) -> list[str]:
+def _selected_ids(task_outbox: Outbox, connection: Any, ids: list[str] | None, select_all: bool) -> list[str]:
     """Return the selected IDs. Raises `Refused` for an unknown ID, so that a typo is not reported as a success."""
-    if not ids and not all_of_them:
+    if not ids and not select_all:
         raise Refused("no tasks selected: give IDs from `quorate outbox list`, or --all")
     refused = [row.id for row in task_outbox.refused(connection)]
     if missing := sorted(set(ids or ()) - set(refused)):

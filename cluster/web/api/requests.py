@@ -41,7 +41,7 @@ def _unique(in_body: str, in_headers: Sequence[str]) -> str:
     return values.pop() if values else ""
 
 
-def wait_s_of(text: str) -> float:
+def parse_wait_s(text: str) -> float:
     """Parse the query parameter `wait_s`."""
     wait_s = parse_duration(text, "wait_s")
     if wait_s > WAIT_MAX_S:
@@ -49,7 +49,7 @@ def wait_s_of(text: str) -> float:
     return wait_s
 
 
-def kill_of(text: str) -> bool:
+def parse_kill(text: str) -> bool:
     """Parse the query parameter `kill`."""
     if text not in ("true", "false"):
         raise Refused(f"kill is {text[:40]!r}: use true or false")

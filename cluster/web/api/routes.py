@@ -23,10 +23,10 @@ from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.values.configuration.api_roles import needed_role
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, ResultGone, WaitTimeout
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.web.admission import Admission, json_bytes
 from quorate.cluster.web.api import responses
 from quorate.cluster.web.api.openapi import openapi_document
-from quorate.cluster.web.api.requests import BODY_BYTES_MAX, kill_of, submitted_task, wait_s_of
+from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_kill, parse_wait_s, submitted_task
+from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
 from quorate.cluster.web.lists import key_of
 from quorate.cluster.web.node_calls import TIMEOUT_S, NodeCalls
 from quorate.executor.errors import PayloadError
@@ -50,7 +50,7 @@ async def _status(client: AsyncClient, request: Request) -> Response:
 async def _result(client: AsyncClient, request: Request) -> Response:
     """Return the task's result or failure, or its status with 202 if it is unfinished after `wait_s`."""
     key = key_of(request.path_params["key"])
-    if wait_s := wait_s_of(request.query_params.get("wait_s", "0")):
+    if wait_s := parse_wait_s(request.query_params.get("wait_s", "0")):
         with suppress(WaitTimeout):
             await client.wait([key], wait_s)
     status = await client.status(key)
@@ -62,7 +62,7 @@ async def _result(client: AsyncClient, request: Request) -> Response:
 
 
 async def _cancel(client: AsyncClient, request: Request) -> Response:
-    key, kill = key_of(request.path_params["key"]), kill_of(request.query_params.get("kill", "false"))
+    key, kill = key_of(request.path_params["key"]), parse_kill(request.query_params.get("kill", "false"))
     (answer,) = await client.cancel([key], kill=kill)
     return responses.cancel_response(answer)
 
@@ -92,8 +92,8 @@ OPERATIONS: Mapping[str, Mapping[str, Operation]] = {
 class HttpApi:
     """Builds the ASGI application, `app`, whose paths are relative to where it is mounted."""
 
-    def __init__(self, admission: Admission, calls: NodeCalls) -> None:
-        self._admission, self._calls = admission, calls
+    def __init__(self, authorizer: RequestAuthorizer, calls: NodeCalls) -> None:
+        self._authorizer, self._calls = authorizer, calls
         self._running: dict[Operation, int] = {}
         routes = [Route(path, self._endpoint(methods), methods=list(methods)) for path, methods in OPERATIONS.items()]
         handlers: dict[Any, Any] = dict.fromkeys((HTTPException, QuorateError, Exception), _error)
@@ -105,7 +105,7 @@ class HttpApi:
 
         async def serve(request: Request) -> Response:
             operation = methods["GET" if request.method == "HEAD" else request.method]
-            visitor = self._admission.visitor(request, needed_role(operation.call), with_cookie=False)
+            visitor = self._authorizer.authorize(request, needed_role(operation.call), with_cookie=False)
             if unknown := request.query_params.keys() - operation.query:
                 known = ", ".join(operation.query) or "none"
                 raise Refused(f"unknown query parameter {min(unknown)[:100]!r}: this request takes {known}")

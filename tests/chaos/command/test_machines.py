@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.chaos.injection.machines import Machines
+from quorate.cluster.chaos.injection.machines import SimulatedMachines
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +29,7 @@ for _ in sys.stdin:
 def test_a_clock_is_set_while_its_process_runs(tmp_path: Path) -> None:
     # Given another sitecustomize, which must be found as well
     (tmp_path / "sitecustomize.py").write_text("import sys; print('found', file=sys.stderr)")
-    machines = Machines(tmp_path / "machines", ["node1", "node2"])
+    machines = SimulatedMachines(tmp_path / "machines", ["node1", "node2"])
     environment = {**os.environ, **machines.environment("node1")}
     environment["PYTHONPATH"] += f"{os.pathsep}{tmp_path}"
     with subprocess.Popen(
@@ -90,7 +90,7 @@ for line in sys.stdin:
 
 
 def test_a_full_disk_has_room_for_what_was_removed(tmp_path: Path) -> None:
-    machines = Machines(tmp_path / "machines", ["node1"])
+    machines = SimulatedMachines(tmp_path / "machines", ["node1"])
     files = [str(tmp_path / name) for name in ("first", "second")]
     with subprocess.Popen(
         [sys.executable, "-c", WRITER, *files],

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from bench import balance, failover, fairness, lanes, latency, ledger
-from bench.harness.big_ledger import big_ledger, put_on_disk
+from bench.harness.big_ledger import big_ledger, create_data_directory
 from bench.harness.node_group import NodeGroup
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.peers.grpc_calls import Calls
@@ -41,7 +41,7 @@ def test_nodes_start_from_a_generated_ledger(tmp_path: Path) -> None:
     group = NodeGroup(ledger.QUORATE_NODE, tmp_path / "big", str(ledger.SNAPSHOT_NEVER_S))
     sections = big_ledger(dense=1000, scattered=100)
     for address in group.addresses:
-        put_on_disk(sections, directory=group.data_directory(address), node=address, founders=group.addresses)
+        create_data_directory(sections, directory=group.data_directory(address), node=address, founders=group.addresses)
     with group:
         counts = {node.ask("counts")["executed"] for node in group.nodes.values()}
     assert counts == {1100}

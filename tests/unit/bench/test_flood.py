@@ -9,7 +9,7 @@ import pytest
 
 from bench import lanes, latency
 from bench.harness.measurement import report
-from bench.harness.moments import Event, EventRecord, read_events, record_event
+from bench.harness.task_events import Event, EventRecord, read_events, record_event
 from bench.workloads.flood import Flood, long_work, read_flood, throughput_kept
 
 pytestmark = pytest.mark.unit

@@ -12,7 +12,7 @@ import pytest
 
 from quorate import Refused, TaskDead, handler
 from quorate.celery import Celery, CeleryDifference, Task
-from quorate.cluster.celery.running.stored_errors import raised_by
+from quorate.cluster.celery.running.stored_errors import exception_of_dead_task
 from quorate.executor.handlers.registry import registered
 from quorate.testing import MemoryClient, in_memory
 
@@ -57,7 +57,7 @@ def test_a_result_of_0_2_0_loads_unchanged(client: MemoryClient) -> None:
 
 def test_an_error_of_0_2_0_is_rebuilt_from_its_message() -> None:
     dead = TaskDead("ValueError: no such order\nTraceback (most recent call last):\n", ["builtins.ValueError"])
-    assert repr(raised_by(dead)) == "ValueError('no such order')"
+    assert repr(exception_of_dead_task(dead)) == "ValueError('no such order')"
 
 
 def test_ordinary_calls_and_results_are_stored_as_in_0_2_0(client: MemoryClient) -> None:
@@ -92,7 +92,7 @@ def test_a_stored_name_imports_and_calls_nothing(name: str, monkeypatch: pytest.
     vars(lazy).update(__getattr__=called.append, function=called.append, Plain=plain)
     monkeypatch.setitem(sys.modules, "lazy", lazy)
     dead = TaskDead("Error: text", [name])
-    assert raised_by(dead) is dead
+    assert exception_of_dead_task(dead) is dead
     assert (called, "this" in sys.modules) == ([], False)
 
 

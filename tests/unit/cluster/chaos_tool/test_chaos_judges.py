@@ -82,11 +82,11 @@ GOOD = History(
     opening_cents=100,
     states=dict.fromkeys((1, 2, 3, 5, 6, 7, 9, 11, 12, 13), TaskState.DONE)
     | {4: TaskState.DEAD, 8: TaskState.RETRYING, 10: TaskState.CANCELLED},
-    fired=3,
+    schedule_firings=3,
     cancelled={10},
-    committed={1, 3},
-    rolled_back={2},
-    limit=1,
+    committed_orders={1, 3},
+    rolled_back_orders={2},
+    concurrency_limit=1,
 )
 
 
@@ -207,19 +207,23 @@ def without(key: int) -> list[Effect]:
             "a schedule fires once for each second",
             "ran 0 times for the firing at 5.000",
         ),
-        (replace(GOOD, fired=4), "a schedule fires once for each second", "fired 4 times, but 3 firings ran"),
-        (replace(GOOD, fired=None), "a schedule fires once for each second", "could not be read"),
+        (
+            replace(GOOD, schedule_firings=4),
+            "a schedule fires once for each second",
+            "fired 4 times, but 3 firings ran",
+        ),
+        (replace(GOOD, schedule_firings=None), "a schedule fires once for each second", "could not be read"),
         (
             replace(GOOD, effects=[*GOOD.effects, effect(22, TaskType.SCHEDULED, number=6000)]),
             "a schedule fires once for each second",
             "ran 2 times for the firing at 6.000",
         ),
         (
-            replace(GOOD, committed={1, 3, 4}),
+            replace(GOOD, committed_orders={1, 3, 4}),
             "tasks in transactions run if these are committed",
             "order 4 was committed",
         ),
-        (replace(GOOD, rolled_back={3}), "tasks in transactions run if these are committed", "order 3 ran"),
+        (replace(GOOD, rolled_back_orders={3}), "tasks in transactions run if these are committed", "order 3 ran"),
         (replace(GOOD, leaks=["node1 has 9,999 threads"]), "nothing is left behind or grows", "9,999 threads"),
         (
             replace(GOOD, states={**GOOD.states, 1: TaskState.WAITING}),
@@ -284,7 +288,7 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
 
 
 @pytest.mark.parametrize(
-    ("in_outbox", "may_lose", "is_excused"),
+    ("outbox_times", "may_lose", "is_excused"),
     [
         ({4: (10.4, 10.6)}, True, True),  # as in seed 725958 over three brokers
         ({4: (10.4, 10.6)}, False, False),
@@ -293,9 +297,9 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
         ({}, True, False),
     ],
 )
-def test_an_order_may_be_lost_only_with_the_broker_that_it_was_relayed_to(in_outbox, may_lose, is_excused):
+def test_an_order_may_be_lost_only_with_the_broker_that_it_was_relayed_to(outbox_times, may_lose, is_excused):
     died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=may_lose)
-    history = replace(GOOD, committed={1, 3, 4}, in_outbox=in_outbox, faults=[died])
+    history = replace(GOOD, committed_orders={1, 3, 4}, outbox_times=outbox_times, faults=[died])
     assert any(check_invariants(history).values()) != is_excused
     assert count_lost_in_failovers(history) == is_excused
 

@@ -9,9 +9,9 @@ import pytest
 
 from quorate.cluster.client.new_tasks import new_task
 from quorate.cluster.outbox.outbox_table import (
+    BATCH_BYTES_MAX,
     FORMAT,
     REFUSALS_MAX,
-    ROUND_BYTES_MAX,
     OutboxRow,
     OutboxTable,
     RowUpdate,
@@ -115,8 +115,8 @@ def test_what_an_answer_makes_of_a_row() -> None:
 
 def test_a_round_reads_no_more_than_a_relay_should_hold() -> None:
     assert rows_that_fit([10, 20, 30]) == 3
-    assert rows_that_fit([ROUND_BYTES_MAX, 1, 1]) == 1
-    assert rows_that_fit([ROUND_BYTES_MAX + 1, 1]) == 1
+    assert rows_that_fit([BATCH_BYTES_MAX, 1, 1]) == 1
+    assert rows_that_fit([BATCH_BYTES_MAX + 1, 1]) == 1
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a;DROP TABLE b", "a.b.c", "1a", "a\n", 'a"'])

@@ -16,7 +16,7 @@ from quorate.cluster.values.views import (
     PeerView,
     WaitingView,
 )
-from quorate.cluster.web.alarms import Level, alarms
+from quorate.cluster.web.alarms import Severity, alarms
 from quorate.cluster.web.node_calls import NodeResponse
 
 pytestmark = pytest.mark.unit
@@ -83,11 +83,11 @@ def test_a_cluster_that_is_well_says_nothing() -> None:
 
 def test_a_lane_stalls_when_work_waits_nothing_runs_and_nothing_is_paused() -> None:
     [stall] = alarms(said(NODE), lanes(), None, (), NOW_MS)
-    assert (stall.level, stall.page) == (Level.BAD, "lanes")
+    assert (stall.level, stall.page) == (Severity.ERROR, "lanes")
     assert "Lane cpu-long is stalled: 3 tasks are queued" in stall.text
     assert texts(said(NODE), lanes(waits_s=5), None) == []
     [pause] = alarms(said(NODE), lanes(paused=True), None, (), NOW_MS)
-    assert pause.level is Level.NOTE
+    assert pause.level is Severity.NOTICE
 
 
 def test_who_is_away_is_named_and_the_last_majority_too() -> None:
@@ -102,5 +102,5 @@ def test_the_worst_comes_first() -> None:
     waits = replace(NODE, ready=False, counters={"in_doubt": 2, "dead_open": 1})
     missing = HandlersView(node="n1", waiting=(WaitingView(handler="old", tasks=4),))
     found = alarms(said(waits), lanes(paused=True), missing, [replace(MACHINE, cores=0.5)], NOW_MS)
-    assert [one.level for one in found] == [Level.BAD, *[Level.ODD] * 4, Level.NOTE]
+    assert [one.level for one in found] == [Severity.ERROR, *[Severity.WARNING] * 4, Severity.NOTICE]
     assert "cores" in found[1].text

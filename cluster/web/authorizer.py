@@ -15,13 +15,13 @@ from quorate.cluster.web.page_access import PageAccess, Refusal, Visitor
 BODY_S = 30.0  # timeout for receiving a request body
 
 
-class Admission:
+class RequestAuthorizer:
     """Applies `access` to requests, and refuses all of them until the node has started."""
 
     def __init__(self, node: Node, access: PageAccess) -> None:
         self._node, self._access = node, access
 
-    def visitor(self, request: Request, needed: Role = Role.READ, *, with_cookie: bool = True) -> Visitor:
+    def authorize(self, request: Request, needed: Role = Role.READ, *, with_cookie: bool = True) -> Visitor:
         """Return the sender of a request that needs the role `needed`. Raises `HTTPException`."""
         headers: Mapping[str, str] = request.headers
         if not with_cookie:

@@ -19,7 +19,7 @@ REQUEST_TIMEOUT_S = 3.0
 STOP_TIMEOUT_S = 10 * REQUEST_TIMEOUT_S  # a sample needs several requests
 
 
-class OffsetWatch:
+class OffsetSampler:
     """A thread that collects offset samples. `kafka` must address the brokers directly, not their proxies."""
 
     def __init__(self, kafka: str, prefix: str) -> None:
