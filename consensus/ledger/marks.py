@@ -1,25 +1,23 @@
 """Marks tasks as executed, and detects tasks that may have run twice.
 
-This is one table of the *ledger*, the state that Raft replicates. A *mark* is the permanent record that the task with a
-given *key*, an integer ID, has ended. Three commands mark keys:
+The *ledger*, the state that Raft replicates, knows a task by its *key*, an integer ID. When the task has ended, this
+table of the ledger *marks* the key as executed, permanently.
 
-- `EXECUTE_CLAIMED` reports tasks that ran under a *claim*, the exclusive right to run a key. Each key comes with the
-  attempt number of its claim.
+A node can *claim* a key to get the exclusive right to run it. Each new claim of a key has the next attempt number. The
+claim belongs to the node's *session*, which is closed if the node stops renewing its lease. The node may still be
+running the task, however. Suppose that node A loses its session during attempt 1, and then reports the task as done:
+
+- If no node has claimed the key since, the key is marked, and the report is called *late*.
+- If node B has claimed attempt 2, the report is *overtaken*. The key stays unmarked, and B finds out whether the task
+  took effect. The task may have run twice, so the table records a `DoubleEffect`.
+
+Three commands mark keys:
+
+- `EXECUTE_CLAIMED` reports keys with the attempt numbers of their claims.
 - `EXECUTE` reports keys without attempt numbers.
 - `CANCEL` marks keys that no node is running.
 
-A claim belongs to a node's *session*, which is closed if the node stops renewing its lease. Another node can then take
-the claim over, although the first node may still finish the task and report it. There are two cases:
-
-- If the key has not been claimed again, the report is accepted, and is called *late*.
-- If it has, the report is *overtaken*. The key stays unmarked, and the new holder of the claim finds out whether the
-  task's effect has happened. The task may have run twice, so the table records a possible *double effect*.
-
-If a holder cannot find out whether the effect has happened, its claim is *in doubt* until an operator decides.
-
-Both `EXECUTE` commands are answered with three lists of keys: late, already executed and overtaken. Commands and
-answers carry keys as encoded `ranges` (see `commands.py`). Decoded, they become `bounds`, a flat list of ranges:
-`[start, stop, start, stop, ...]`.
+Both `EXECUTE` commands are answered with three lists of keys: late, already executed and overtaken.
 
 A key is always marked before its claim is removed. Other threads read the claims and then the marks without a lock, and
 must find one of the two.
@@ -53,7 +51,8 @@ class CancelKind(enum.IntEnum):
 
     Attributes:
         CANCELLED: The key is cancelled, by this call or an earlier one.
-        RUNNING: The key is claimed or in doubt, and was not cancelled.
+        RUNNING: The key was not cancelled, because it is claimed or in doubt (waiting for an operator to decide
+            whether the task took effect).
         TOO_LATE: The key had already been executed with another outcome.
     """
 
@@ -126,11 +125,15 @@ class Marks:
                 raise CommandRefused("malformed execute or cancel")
 
     def _execute(self, session: int, outcome: Outcome, bounds: list[int], time_ms: int) -> list[Any]:
-        """Mark keys that come without an attempt number. This works on whole ranges, which is faster than per key."""
-        late = not self._sessions.open(session)
+        """Mark keys that come without an attempt number.
+
+        `bounds` has the keys as ranges, `[start, stop, start, stop, ...]`. Marking whole ranges is faster than marking
+        single keys.
+        """
+        is_late = not self._sessions.open(session)
         claims = self._claims.within(bounds)
-        # A late mark does not apply to the keys that other sessions have claimed.
-        taken_over = [claim for claim in claims if claim.session != session] if late else []
+        # A late report does not apply to the keys that other sessions have claimed.
+        taken_over = [claim for claim in claims if claim.session != session] if is_late else []
         overtaken = [claim.key for claim in taken_over]
         if overtaken:
             bounds = _ranges_without(bounds, overtaken)
@@ -141,7 +144,7 @@ class Marks:
         self._record_double_effects(
             [DoubleEffect(claim.key, session, 0, claim.session, claim.attempt, time_ms) for claim in taken_over]
         )
-        late_keys = difference(keys, already) if late else {}
+        late_keys = difference(keys, already) if is_late else {}
         return [encode_ranges(to_list(late_keys)), encode_ranges(to_list(already)), encode_ranges(overtaken)]
 
     def _execute_claimed(
@@ -151,7 +154,7 @@ class Marks:
 
         The key and the attempt number identify the claim, so `session` need not be the session that made it.
         """
-        # First claims that were granted in one batch are stored as a bitmap, so they can be marked together.
+        # A batch of claims for attempt 1 is stored as one bitmap, so its keys can be marked together.
         in_bitmap: Keys = {}
         if keys and attempts.count(1) == len(keys):  # the usual case: all are first attempts
             in_bitmap = self._claims.first_claims(session, keys)
@@ -189,9 +192,9 @@ class Marks:
                 if closed:
                     late.append(key)
                 continue
-            # Unpack only the claim's attempt number and session. `claim.py` describes the layout.
-            after_and_attempt, session_and_flags = row
-            latest_attempt, holder = after_and_attempt & ATTEMPT_MASK, session_and_flags >> FLAG_BITS
+            packed_attempt, packed_session = row  # `claim.py` describes the layout
+            latest_attempt = packed_attempt & ATTEMPT_MASK
+            holder = packed_session >> FLAG_BITS
             if attempt > latest_attempt:
                 raise CommandRefused(f"attempt {attempt} of key {key} was never given out")
             if attempt < latest_attempt:
@@ -204,14 +207,15 @@ class Marks:
         newly_marked = encode_ranges([*unclaimed, *(key for key, _ in accepted)])
         # Encoded ranges alternate gaps and lengths, so their running sums are the bounds of the ranges.
         self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
-        flagged_claims = self._claims.remove_rows(accepted)  # returns only the claims that have a flag set
-        # After a takeover (`disturbed`) or an operator's decision (`resolved`), an earlier attempt may still report.
-        self._remember_winners([claim for claim in flagged_claims if claim.disturbed or claim.resolved])
+        unusual_claims = self._claims.remove_rows(accepted)  # removes all, but does not return the ordinary ones
+        # An earlier attempt may still report if the claim followed a takeover (`disturbed`) or an operator's decision
+        # to run the task again (`resolved`).
+        self._remember_winners([claim for claim in unusual_claims if claim.disturbed or claim.resolved])
         self._record_double_effects(doubles)
         return [encode_ranges(late), encode_ranges(already), encode_ranges(overtaken)]
 
     def _cancel(self, bounds: list[int]) -> list[int]:
-        """Cancel the keys, except those that are executed or whose claim is held or in doubt (`standing`).
+        """Cancel the keys, except those that are executed, claimed or in doubt.
 
         Return a flat list with two numbers per key: its `CancelKind`, and the session that has claimed it or 0.
         """
@@ -224,7 +228,7 @@ class Marks:
             if key in self._executed:
                 was_cancelled = self._executed.outcome(key) is Outcome.CANCELLED
                 answers += (CancelKind.CANCELLED if was_cancelled else CancelKind.TOO_LATE, 0)
-            elif claim is not None and claim.standing():
+            elif claim is not None and claim.standing():  # held or in doubt
                 answers += (CancelKind.RUNNING, claim.session)
             else:
                 cancelled.append(key)
@@ -256,8 +260,8 @@ class Marks:
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         [piece] = pieces
         self.double_effect_count, doubles, winners = msgpack.unpackb(piece)
-        # An older snapshot has no session for a winner, which then gets 0.
-        self._winners = {key: _Winner(attempt, *session or [0]) for key, attempt, *session in winners}
+        # Each winner is `[key, attempt, session]`. Older snapshots omit the session, which then becomes 0.
+        self._winners = {key: _Winner(attempt, *(session or [0])) for key, attempt, *session in winners}
         self._double_effects = {tuple(each[:3]): DoubleEffect(*each) for each in doubles}
 
 

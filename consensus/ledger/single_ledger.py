@@ -146,7 +146,7 @@ class SingleLedger:
         return self._executed.tally([bound for part in keys for bound in (part.start, part.stop)])
 
     def command(self, fields: Sequence[Any], *, now_ms: int) -> Any:
-        """Apply a command to one of the custom tables.
+        """Apply a command to the claims, the marks or one of the custom tables.
 
         Args:
             fields: `[opcode, ...]`.

@@ -1,19 +1,19 @@
 """Decides whether a claimed task may start, and what happens after its run ends.
 
-A node *claims* a task's *key* (its integer ID) in the *ledger*, the state that Raft replicates, to get the right to run
-it. The claim belongs to the node's *session*, which lasts while the node renews its lease. When the task has finished,
-with any outcome, the node *marks* the key as executed.
+A node *claims* a task in the *ledger*, the state that Raft replicates, to get the right to run one attempt. The claim
+belongs to the node's *session*, which lasts while the node renews its lease. Once the task has finished, with any
+outcome, the node *marks* it as executed.
 
 A node can die after a task has taken effect but before it is marked. What the next node does with the task depends on
 the task's guarantee:
 
 - An at-least-once task runs again.
-- An at-most-once task is *abandoned*: it is dead-lettered without another run.
-- An exactly-once task first gets a *check*: its handler's function that reports whether an earlier attempt took effect.
+- An at-most-once task is abandoned: it is dead-lettered without another run.
+- For an exactly-once task, the node first calls the handler's *check*, a function that reports whether an earlier
+  attempt took effect.
 
-A task that was in flight during repeated node deaths may be their cause, and is called a *suspect* (`isolation.py`).
-
-The end of a run is reported only once the run has stopped, so the next attempt may start as soon as it is claimed.
+The first run of an at-least-once task usually starts without a claim. If the node loses the task's Kafka partition
+during that run, it requests a claim while the task is running, so that the next owner does not start the task too.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class RunRules:
     def begin(self, task: ClaimedTask) -> None:
         """Run, check or abandon a task whose claim has just been granted."""
         terms, steps, may_have_run = task.record.terms, self._steps, task.may_have_run
-        # If the ledger that issued the key was lost, any earlier claims on the key are unknown.
+        # If the ledger that issued the task's ID (`key`) was lost, any earlier claims on the task are unknown.
         is_from_lost_ledger = task.key < self._store.lost_below
         match terms.guarantee:
             case _ if task.is_resolved:  # an operator has confirmed that no earlier attempt took effect
@@ -99,22 +99,29 @@ class RunRules:
             self._steps.store_result(task, result)
 
     def ended(self, task: ClaimedTask, ended: RunEnd) -> None:
-        """Handle a run that did not succeed."""
+        """Handle a run that did not succeed.
+
+        The run has already stopped, so the next attempt may start as soon as it is claimed.
+        """
         steps, terms = self._steps, task.record.terms
-        if task.is_claiming:
+        if task.is_claiming:  # wait for the ledger's answer
             task.pending = ended
         elif not task.attempt:  # it ran without a claim
             self._ended_without_claim(task, ended)
         elif ended.ending in (Ending.RETURNED, Ending.MISSING):  # the executor never started it
             steps.release(task)
         elif task.session != self._store.session:
-            # The claim was lost with its session. If this process recovers it, that does not count as a node death.
+            # The claim was lost with its session, so reset the flags that describe it. If this process claims the task
+            # again, the lost attempt does not count as a node death.
             task.is_recovered = task.is_resolved = False
-            (steps.drop if self._store.is_stopping else steps.claim)(task)
+            if self._store.is_stopping:
+                steps.drop(task)
+            else:
+                steps.claim(task)
         elif ended.ending is Ending.EXPIRED:
             self._expire(task, ended.error)
         elif task.is_being_cancelled:
-            self._ended_unwanted(task, ended)
+            self._ended_while_cancelling(task, ended)
         elif task.is_stopped or ended.ending is Ending.LOST:  # the node stopped the run or lost its outcome
             if terms.guarantee is Guarantee.AT_MOST_ONCE:
                 self._abandon(task, f"attempt {task.attempt}: {ended.error or LOST}")
@@ -132,13 +139,14 @@ class RunRules:
     def _run_unless_poison(self, task: ClaimedTask) -> None:
         """Run the task, unless it may have killed the nodes that claimed it before.
 
-        `task.lost_attempts` counts the attempts whose node died. After `SUSPECT_DEATHS` deaths, the task is retried as
-        a suspect. It is dead-lettered only if a node dies while the task is running there in isolation.
+        After `SUSPECT_DEATHS` node deaths, the task is retried as a *suspect*. When one more death would reach its
+        limit, it runs in isolation from other suspects (`isolation.py`), and only a death during that run dead-letters
+        it. `record.deaths` counts the deaths before this Kafka record, and `task.lost_attempts` those since.
         """
         record, steps = task.record, self._steps
         if not task.lost_attempts or task.is_being_cancelled:
             steps.run(task)
-        elif record.needs_isolation:
+        elif record.needs_isolation:  # so the attempt that was lost ran in isolation
             steps.store_dead(
                 task, f"its node died {record.deaths + 1} times, the last time while the task ran in isolation"
             )
@@ -163,7 +171,7 @@ class RunRules:
         else:
             self._steps.mark(task, Outcome.EXPIRED)
 
-    def _ended_unwanted(self, task: ClaimedTask, ended: RunEnd) -> None:
+    def _ended_while_cancelling(self, task: ClaimedTask, ended: RunEnd) -> None:
         """Handle an unsuccessful run of a task that is being cancelled.
 
         An exactly-once task may still have taken effect. It is retried, so that its next claim runs the check.
@@ -174,8 +182,10 @@ class RunRules:
             self._steps.mark(task, Outcome.CANCELLED)
 
     def _ended_without_claim(self, task: ClaimedTask, ended: RunEnd) -> None:
+        """Handle an unsuccessful run of a task that has no claim."""
         steps = self._steps
-        if task.is_superseded:  # its claim was refused; the node that holds the key has a record of the task too
+        if task.is_superseded:
+            # A claim requested mid-run was refused. The node that holds the claim has a record of the task too.
             steps.drop(task)
             return
         match ended.ending:

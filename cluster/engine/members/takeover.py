@@ -1,11 +1,14 @@
-"""Decides whether a cluster may take over topics that another ledger has used.
+"""Decides whether a cluster may take over Kafka topics that have been used before.
 
-The *ledger* is a cluster's Raft-replicated state. An *owner record* in Kafka says which cluster uses the topics with a
-given prefix.
+An *owner record* in Kafka says which cluster uses the topics with a given prefix. A cluster's identity is stored in its
+*ledger*, the state that Raft replicates, so a cluster that has lost its ledger no longer matches the record.
 
-It may when it is evidently the same deployment, because starting again with empty data directories is how a cluster
-recovers from a lost ledger. Anything else needs `--take-over-topics` with a token that names one owner record. A token
-is useless after its takeover, so a setting that is left in a configuration file cannot cause a second one.
+A takeover is allowed in two cases:
+
+- The nodes have the same addresses as the recorded owner's. This is how a cluster recovers from a lost ledger: it
+  starts again with empty data directories.
+- The operator passes `--take-over-topics` with a token that names the current owner record. The takeover writes a new
+  record, so a token that is left in a configuration file cannot cause a second takeover.
 """
 
 from __future__ import annotations
@@ -30,33 +33,36 @@ def token_of(owner: Owner | None) -> str:
 
 
 def is_same_deployment(owner: Owner, members: Collection[str], host: str) -> bool:
-    """Return whether all of these voters were nodes of the owner. `host` is set only for loopback addresses.
+    """Return whether every address in `members`, this cluster's Raft voters, belonged to a node of `owner`.
 
-    A subset is enough, because a restored ledger starts with one voter. A record of version 0.2 has only the name of
-    one node, which shows the address if it is the default name.
+    The owner may have had more nodes, because a cluster that is restored from a backup starts with one voter.
+
+    Loopback addresses are the same on every machine, so the host names must match too. `host` is this machine's name if
+    `members` has a loopback address, and "" otherwise.
     """
     if not owner.nodes:
+        # Version 0.2 recorded no addresses, only one node's name. The default name of "host:port" is "host-port".
         return owner.node in {member.replace(":", "-") for member in members}
     return bool(members) and set(members) <= set(owner.nodes) and host == owner.host
 
 
 def takeover_refusal(prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str) -> str:
-    """Return why a ledger may not take over used topics, or "" if it may. `token` is `--take-over-topics`."""
+    """Return why this cluster may not take over used topics, or "" if it may. `token` is `--take-over-topics`."""
     if token == token_of(owner) or (owner is not None and is_same_deployment(owner, members, host)):
         return ""
     outdated = f" The given --take-over-topics {token} does not name the current owner." if token else ""
     return (
-        f"{_belong_to(prefix, owner)}.{outdated} Give this cluster a different --prefix. To run the other cluster's "
+        f"{_owner_text(prefix, owner)}.{outdated} Give this cluster a different --prefix. To run the other cluster's "
         f"tasks here instead, stop it permanently and start every node with --take-over-topics {token_of(owner)}"
     )
 
 
 def owner_is_running(prefix: str, owner: Owner | None) -> str:
     """Return the error message for topics that another cluster is still consuming."""
-    return f"{_belong_to(prefix, owner)}, which is running. Give this cluster a different --prefix"
+    return f"{_owner_text(prefix, owner)}, which is running. Give this cluster a different --prefix"
 
 
-def _belong_to(prefix: str, owner: Owner | None) -> str:
+def _owner_text(prefix: str, owner: Owner | None) -> str:
     if owner is None:
         details = "they contain tasks that this ledger does not know, and no owner is recorded"
     else:

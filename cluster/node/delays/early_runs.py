@@ -1,12 +1,14 @@
 """Runs delayed tasks and retries before their due time.
 
-A record cannot be removed from a delay tier, so it is *replaced*: a copy that is due now is stored, under a binding in
-the ledger that names the old record. The binding is confirmed once all replicas have the copy. From then on, every node
-ignores the old record, and its tier drops it. If a crash leaves the binding unconfirmed, both records stay valid, and
-two records with one key are one task.
+A delayed task waits as a record in a Kafka topic, where it cannot be changed or removed. So the record is replaced:
 
-A delay tier is a Kafka topic in which every record waits equally long. `KeyService` is this node's access to the
-ledger, the state that Raft replicates. A *binding* there ties a string to a task's key, which is its integer ID.
+1. An idempotency key that names the old record is entered in the *ledger*, the state that Raft replicates.
+2. A copy of the record, due now, is written to Kafka.
+3. Once all in-sync Kafka replicas have the copy, the idempotency key is confirmed in the ledger. From then on, every
+   node ignores the old record.
+
+A crash before step 3 can leave both records valid. That is safe, because they have the same task ID (`key`), and so
+count as one task.
 """
 
 from __future__ import annotations
@@ -37,30 +39,37 @@ class EarlyRuns:
     """Implements `run_now`. Thread-safe. `producer` must use `acks=all`."""
 
     def __init__(self, prefix: str, ledger: KeyService, delays: DelayLookup, producer: TaskProducer) -> None:
-        self._topic, self._ledger, self._delays, self._producer = delay_topic(prefix, None), ledger, delays, producer
+        self._topic = delay_topic(prefix, wait_s=None)  # the topic for tasks that are almost due
+        self._ledger, self._delays, self._producer = ledger, delays, producer
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         """Make the tasks due now, and return a result for each key. An empty error means success."""
         deadline = time.monotonic() + timeout_s
         unfinished = {key for key in keys if 0 < key < 2**63 and self._ledger.outcome(key) is None}
-        records, is_complete = self._delays.records(unfinished, timeout_s / 2)
-        now_ms, errors, copies = time.time_ns() // 1_000_000, dict[int, str](), list[ToStore]()
+        records, is_search_complete = self._delays.records(unfinished, timeout_s / 2)
+        now_ms = time.time_ns() // 1_000_000
+        errors: dict[int, str] = {}
+        copies: list[ToStore] = []
         for key in keys:
             record = records.pop(key, None)
             if record is None or record.due_ms <= now_ms:
-                errors.setdefault(key, NOT_DELAYED if is_complete or key not in unfinished else NOT_SEARCHED)
+                is_certain = is_search_complete or key not in unfinished
+                # A key that is listed twice keeps its first result.
+                errors.setdefault(key, NOT_DELAYED if is_certain else NOT_SEARCHED)
                 continue
             errors[key] = ""
             if record.due_ms > now_ms + SOON_MS:
                 try:
-                    copy = encode_delayed(Delayed(now_ms, record.queue, with_claim_required(record.value)))
-                    copies.append(ToStore(replacement_of(key, record), key, now_ms, self._topic, copy))
+                    # The old record may run too, so a node must get the exclusive right to run the copy (a claim).
+                    envelope = with_claim_required(record.value)
+                    copy = encode_delayed(Delayed(now_ms, record.queue, envelope))
+                    idempotency_key = replacement_of(key, record)
+                    copies.append(ToStore(idempotency_key, key, until_ms=now_ms, topic=self._topic, record=copy))
                 except RecordError as error:
                     errors[key] = str(error)
         if copies:
             _log.info("run_now who=%s tasks=%d first=%d", who or "unknown", len(copies), copies[0].key)
-            for one in bind_and_store(
-                self._ledger, self._producer, copies, timeout_s=max(0.1, deadline - time.monotonic())
-            ):
-                errors[one.key] = "" if one.error is None else OUTCOME_UNKNOWN
+            remaining_s = max(0.1, deadline - time.monotonic())
+            for stored in bind_and_store(self._ledger, self._producer, copies, timeout_s=remaining_s):
+                errors[stored.key] = "" if stored.error is None else OUTCOME_UNKNOWN
         return [RunNowView(key=key, error=errors[key]) for key in keys]

@@ -1,13 +1,14 @@
 """Fires schedules while this node is the leader.
 
-The `schedules` thread follows the schedules table. When a schedule is due, it reserves keys and proposes the firings.
-It then stores the unconfirmed firings in Kafka and confirms them. Any step may be interrupted, and this node or the
-next leader resumes it from the table. A deposed leader is harmless: the ledger refuses its decisions, and a firing that
-it stores again has the same key and is therefore the same task.
+A *firing* is one occurrence of a schedule, and creates one task. Schedules and their firings are kept in a table of the
+*ledger*, the state that Raft replicates. When a schedule is due, the Raft leader takes three steps:
 
-A *firing* is one occurrence of a schedule, and creates one task. Its key is that task's integer ID. A firing is *open*
-until it is confirmed. `KeyService` is this node's access to the ledger, the state that Raft replicates. The schedules
-table is part of it, and the leader is the Raft leader.
+1. Record the firing in the table, with a new *key*, the integer ID of its task. The firing is now *open*.
+2. Store the task in Kafka.
+3. Confirm the firing in the table, which closes it.
+
+If a step is interrupted, this node or the next leader resumes from the table. A deposed leader is harmless: the ledger
+refuses its proposals, and a task that it stores again has the same key and is therefore the same task.
 """
 
 from __future__ import annotations
@@ -65,8 +66,8 @@ class Scheduler:
         self._node, self._table, self._ledger = node, table, ledger
         self._submits, self._producer = submits, producer
         self._has_changed = has_changed
-        self._agenda: Agenda | None = None  # only while this node leads
-        self._backoffs: dict[str, tuple[float, str]] = {}  # name -> not before (monotonic), and why
+        self._agenda: Agenda | None = None  # the schedules by next due time; only while this node leads
+        self._backoffs: dict[str, tuple[float, str]] = {}  # by schedule name: monotonic retry time, and reason
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
         self._thread = OnDemandThread("schedules", self._run, failed)
         self.start = self._thread.start
@@ -97,7 +98,7 @@ class Scheduler:
         return POLL_S if next_ms is None else min(POLL_S, max(0.0, next_ms / 1000 - time.time()))
 
     def _step(self) -> None:
-        """On the leader, decide the due schedules and store the open firings. Other nodes do nothing."""
+        """On the leader, record the due firings and store the tasks of the open ones. Other nodes do nothing."""
         if self._ledger.leader() != self._node:
             self._agenda = None
             self._has_changed.clear()
@@ -142,12 +143,12 @@ class Scheduler:
             command = fire(state, decision.through_ms, firings, decision.skipped)
             future = self._ledger.command_future(command, timeout_s=TIMEOUT_S)
             proposals.append((state.schedule.name, decision, future))
-        are_accepted = [self._is_accepted(*proposal) for proposal in proposals]
-        if not all(are_accepted):
+        accepted = [self._await_proposal(*proposal) for proposal in proposals]
+        if not all(accepted):
             self._thread.stopping.wait(POLL_S)  # let the local table catch up
 
-    def _is_accepted(self, name: str, decision: Decision, future: Future[Any]) -> bool:
-        """Wait for the ledger's answer to a proposal. Count the decision if it was accepted, and log a skip."""
+    def _await_proposal(self, name: str, decision: Decision, future: Future[Any]) -> bool:
+        """Wait for the ledger's answer, and return whether it accepted. If so, count the firings and log any skip."""
         try:
             future.result(TIMEOUT_S)
         except (ConsensusError, TimeoutError) as error:
@@ -168,7 +169,10 @@ class Scheduler:
         return True
 
     def _store(self, agenda: Agenda) -> None:
-        """Store and confirm the open firings that may run now."""
+        """Store the tasks of the open firings in Kafka, and confirm those firings.
+
+        `storable` leaves out the firings that must wait for the schedule's previous task to finish.
+        """
         now = time.monotonic()
         self._backoffs = {name: backoff for name, backoff in self._backoffs.items() if name in agenda.open}
         records: dict[int, tuple[str, bytes]] = {}
@@ -202,7 +206,7 @@ class Scheduler:
         except (PayloadError, ScheduleError) as error:
             self._back_off(name, str(error), BACKOFF_MAX_S)
             return None
-        if isinstance(prepared, Submitted):  # the task was refused
+        if isinstance(prepared, Submitted):  # `prepare` returns a submit's result only to refuse the task
             self._back_off(name, prepared.error or prepared.code, prepared.retry_after_s)
             return None
         return prepared

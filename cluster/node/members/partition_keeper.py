@@ -63,7 +63,7 @@ class PartitionKeeper:
 
     Args:
         node: This node's peer address.
-        keys: The started key service, which replicates `table` and `version`.
+        ledger: The started key service, which replicates `table` and `version`.
         table: The partitions table.
         version: The cluster version. Nothing is proposed until an upgrade from version 0.1 or 0.2 has finished.
         scanner: The reader of the task topic.

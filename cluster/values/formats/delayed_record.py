@@ -1,9 +1,9 @@
 """The encoding of a delayed task: two magic bytes, a version byte, then msgpack `[due_ms, queue, envelope]`.
 
-The *envelope* is the encoded task. The field `queue` holds the priority that the task gets when it is due. It is either
-one of the `PRIORITIES` that a submit can choose, or `DUE`, which runs ahead of them all. `QUEUES` lists all of these.
+The *envelope* is the encoded task. When the task is due, it joins `queue`. There is one queue per priority: "high",
+"normal" and "low" (`PRIORITIES`), which a submit can choose, and "due" (`DUE`), which runs ahead of those three.
 
-Version 1 does not allow `DUE`. Only tasks with that priority are written as version 2.
+Version 2 added the queue "due". Records for the other queues are still written as version 1.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from quorate.cluster.values.log.topics import DUE, PRIORITIES, QUEUES
 MAGIC = b"QD"
 VERSION = 2
 VERSION_WITHOUT_DUE = 1
-HEADS = {queue: MAGIC + bytes([VERSION if queue == DUE else VERSION_WITHOUT_DUE]) for queue in QUEUES}
+_HEADER_BY_QUEUE = {queue: MAGIC + bytes([VERSION if queue == DUE else VERSION_WITHOUT_DUE]) for queue in QUEUES}
 PRIORITIES_BY_VERSION = {VERSION: QUEUES, VERSION_WITHOUT_DUE: PRIORITIES}
 
 
 class Delayed(NamedTuple):
-    """A task's envelope (`value`), its wall-clock due time, and the priority (`queue`) that it gets when due."""
+    """A task's envelope (`value`), its wall-clock due time, and the queue that it joins when due."""
 
     due_ms: int
     queue: str
@@ -32,16 +32,16 @@ class Delayed(NamedTuple):
 
 
 def replacement_of(key: int, delayed: Delayed) -> str:
-    """Return the idempotency key under which a replacement of this record is submitted. `key` is the task's ID.
+    """Return the idempotency key for a copy that replaces this record. `key` is the task's ID.
 
-    To run a task early, an operator replaces its record with a copy that is due now. Once the copy is stored, the state
-    that Raft replicates has this idempotency key, and a node that finds it there drops the original record.
+    To run a task early, a node stores a copy that is due now, and confirms this idempotency key in the state that Raft
+    replicates. A node that reads the original record and finds the idempotency key confirmed drops the record.
     """
     return f"now:{key}:{delayed.due_ms}:{zlib.crc32(delayed.value)}"
 
 
 def encode_delayed(delayed: Delayed) -> bytes:
-    return HEADS[delayed.queue] + bytes(msgpack.packb(delayed))
+    return _HEADER_BY_QUEUE[delayed.queue] + bytes(msgpack.packb(delayed))
 
 
 def decode_delayed(value: bytes | None) -> Delayed:
@@ -57,6 +57,6 @@ def decode_delayed(value: bytes | None) -> Delayed:
     except Exception as error:  # msgpack raises several unrelated classes for broken bytes
         raise RecordError(f"the delayed record is damaged: {type(error).__name__}") from error
     match fields:
-        case [int() as due_ms, str() as queue, bytes() as record] if queue in PRIORITIES_BY_VERSION[value[2]]:
-            return Delayed(due_ms, queue, record)
+        case [int() as due_ms, str() as queue, bytes() as envelope] if queue in PRIORITIES_BY_VERSION[value[2]]:
+            return Delayed(due_ms, queue, envelope)
     raise RecordError("the delayed record has unexpected fields")
