@@ -7,9 +7,12 @@ Before a node increments its term, it holds a *pre-vote*: it asks the members wh
 is merely cut off thus cannot disturb the others. A node neither campaigns nor votes while its disk is full, and it does
 not campaign unless it is a member.
 
-A node may have lost log entries that it acknowledged, for example if its disk was replaced (`must_catch_up`). Its vote
-could then elect a leader that lacks committed entries. Until it has caught up, it therefore votes only for a candidate
-whose pre-vote *every* member granted. Its answers to pre-votes state this condition as `only_if_all`.
+A node may have lost log entries that it acknowledged, for example if its disk was replaced. Its vote could then elect a
+leader that lacks committed entries. Until it has caught up, its log has the flag `must_catch_up`, and it votes only for
+a candidate whose pre-vote *every* member granted. Two message fields implement this rule:
+
+- `only_if_all`, in an answer to a pre-vote: "count my answer only if all members grant this pre-vote".
+- `unanimous`, in a vote request: "all members granted my pre-vote". `Library` copies it from `Campaigns.unanimous`.
 
 IDs such as A8 refer to docs/develop/consensus.md.
 """
@@ -25,11 +28,11 @@ from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
 
 LOG = logging.getLogger("quorate.consensus")
-LOG_MISSING_EVERY_S = 10.0  # the interval between log messages about missing members
+REPORT_MISSING_EVERY_S = 10.0  # how often to report the members whose pre-vote this node still needs
 
 
 class Campaigns:
-    """One node's election state, for use by the Raft thread."""
+    """One node's election state, for use by the Raft thread. `log` is the node's Raft log."""
 
     def __init__(self, environment: Environment, library: Library, log: DurableLog) -> None:
         self._environment, self._library, self._log = environment, library, log
@@ -39,7 +42,7 @@ class Campaigns:
         self._pre_vote = PreVote(self._name)
         self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
         self._leader_seen_at = float("-inf")
-        self._next_log_at = self._clock() + LOG_MISSING_EVERY_S / 5  # allow the peers a moment to start
+        self._next_log_at = self._clock() + REPORT_MISSING_EVERY_S / 5  # allow the peers a moment to start
 
     def may_campaign(self) -> bool:
         """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
@@ -60,7 +63,7 @@ class Campaigns:
         return True
 
     def _start_pre_vote(self, members: tuple[str, ...], now: float) -> None:
-        self._log_missing_members(now)
+        self._report_missing_members(now)
         lasts_s = self._environment.election_timeout_s() / 2
         round_ = self._pre_vote.ask(now=now, lasts_s=lasts_s, only_if_all=self._log.must_catch_up)
         end = self._log.end()
@@ -76,7 +79,7 @@ class Campaigns:
             if peer != self._name:
                 self._links.send(peer, request)
 
-    def _log_missing_members(self, now: float) -> None:
+    def _report_missing_members(self, now: float) -> None:
         missing = self._pre_vote.missing(self._library.members)
         if self._log.must_catch_up and missing and now >= self._next_log_at:
             LOG.info(
@@ -85,7 +88,7 @@ class Campaigns:
                 self._name,
                 ",".join(missing),
             )
-            self._next_log_at = now + LOG_MISSING_EVERY_S
+            self._next_log_at = now + REPORT_MISSING_EVERY_S
 
     # -- requests and answers from other nodes
 
@@ -113,6 +116,7 @@ class Campaigns:
         self._pre_vote.answered(peer, message["round"], granted=granted, only_if_all=only_if_all)
 
     def answer_vote_request(self, peer: str, message: dict[str, Any]) -> None:
+        """Reject a request from an old term. Otherwise let the library decide on it, provided this node may vote."""
         if message["term"] < self._library.term:
             self._links.send(peer, {"type": "newer_term", "term": self._library.term})
         elif self._log.disk_full is None and (not self._log.must_catch_up or message["unanimous"]):
@@ -132,7 +136,7 @@ class Campaigns:
     # -- changes of term and leader
 
     def adopt(self, term: int, vote: str | None = None) -> None:
-        """Become a follower in `term`, with no known leader."""
+        """Become a follower in `term`, with no known leader. A change of term cancels a transfer of leadership."""
         self.must_campaign = self.must_campaign and term == self._library.term
         self._library.adopt(term, vote)
 

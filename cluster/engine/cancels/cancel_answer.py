@@ -1,23 +1,22 @@
 """Decides what to tell a caller who has cancelled a task.
 
-A cancellation is first recorded as a numbered change in the *ledger*, the state that Raft replicates. Each node then
-acknowledges it and reports whether it had started the task. The answer is decided when all nodes have acknowledged, or
-when the wait has timed out. A node that has not acknowledged by then is *silent*.
+The task may be running on any node, so the node that handles the request (`node/outcomes/cancels.py`) takes four steps:
 
-Two steps follow. If no node is silent, each task that is certainly not running (`can_mark_cancelled`) is *marked* as
-cancelled, which records that outcome in the ledger. Then `decide_answer` returns the first answer that applies:
+1. It records the request in the *ledger*, the state that Raft replicates.
+2. It waits for every node to acknowledge the request and to report whether it had started the task. A node that does
+   not acknowledge in time is *silent*.
+3. If no node is silent and `can_mark_cancelled` allows it, it *marks* the task: it records the outcome "cancelled".
+4. It calls `decide_answer`, which returns the first answer that applies:
 
-    the task is marked as cancelled    -> cancelled, or unsure while a node is silent
-    it has another outcome             -> too late
-    its ID was never issued            -> unknown
-    a run's effect is unknown          -> in doubt: an operator decides, and even a retry will not run the task
-    a live node started or claimed it  -> running: that node stops the task, and no other node marks it
-    a node is silent                   -> unsure: that node may be running the task
-    the node that ran it is gone       -> unsure: the node that takes the task over cancels it
+    the task is marked as cancelled      -> cancelled, or unsure while a node is silent
+    it has another outcome               -> too late
+    its key (ID) was never issued        -> unknown
+    a run may or may not have had effect -> in doubt: an operator decides, but the task will not run again
+    a live node has the task             -> running: that node will stop the task and record its outcome
+    a node is silent                     -> unsure: that node may be running the task
+    the node that ran it is gone         -> unsure: the node that takes the task over cancels it
 
-The ledger knows a task by its *key*, an integer ID. It knows a node by its *session*, a number that is *open* until the
-node stops or its lease expires. A *claim* is one session's right to run a task. The parameter `started` holds the
-nodes' reports: it maps a key to the session that had started the task.
+The ledger identifies a node by its *session*, a number that is open until the node stops or its lease expires.
 """
 
 from __future__ import annotations
@@ -39,7 +38,14 @@ class SessionLookup(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LedgerFacts:
-    """The ledger's outcome and claim for one key, if any. `high_water` is the lowest key that was never issued."""
+    """The ledger's information about one task.
+
+    Attributes:
+        outcome: How the task finished, or None if it has not.
+        claim: The latest grant to a session of the right to run the task, or None. A claim is *standing* while the
+            session holds it, or while the effect of its run is in doubt.
+        high_water: The lowest key that was never issued.
+    """
 
     key: int
     outcome: Outcome | None
@@ -53,20 +59,21 @@ class LedgerFacts:
 
 
 def unacknowledged_sessions(state: CancelsState, number: int, open_sessions: Collection[int]) -> list[int]:
-    """Return the open sessions that have not acknowledged the cancellation with this change `number`."""
+    """Return the open sessions that have not acknowledged the request with this sequence `number`."""
     return [session for session in open_sessions if state.acknowledged.get(session, 0) < number]
 
 
 def can_mark_cancelled(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:
     """Return whether it is safe to mark a task as cancelled. Call this only after all open sessions acknowledged.
 
-    If true, the task is not running anywhere, and only an earlier attempt can have had an effect.
+    It is safe if the task is unfinished and not running anywhere, although an earlier attempt may have had an effect.
+    `started` holds the nodes' reports: it maps a task's key to the session that had started the task.
     """
     if facts.outcome is not None or facts.key >= facts.high_water:
         return False
-    # A claim is "standing" while a session holds it, or while the effect of its run is in doubt.
     if facts.claim is not None and (facts.claim.standing() or facts.key in started):
         return False  # the next node to claim the task cancels it, after checking for its effect if it can
+    # A task can also run without a claim. Such a run is over if its session has ended.
     session = started.get(facts.key)
     if session is None:
         return True
@@ -82,7 +89,11 @@ def decide_answer(
     silent_nodes: Collection[str],
     attempt: int,
 ) -> Cancellation:
-    """Return the answer for the caller. `attempt` is the task's last attempt before the cancellation, or 0."""
+    """Return the answer for the caller. `started` is as in `can_mark_cancelled`.
+
+    `attempt` is the task's last attempt before the cancellation, or 0. It is passed separately because marking a task
+    removes its claim, which resets `facts.attempt`.
+    """
     key, claim = facts.key, facts.claim
     node, is_open = session_info(started[key]) if key in started else ("", False)
     no_reply = (

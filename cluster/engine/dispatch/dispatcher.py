@@ -1,8 +1,10 @@
 """Chooses the queue from which the next tasks are taken whenever the executor has free capacity.
 
-The *executor* runs this node's tasks, one in each of its worker *slots*. A *queue* holds the tasks that have the same
-handler, priority, tenant and *kind* (a subset of a handler's tasks). Fairness is measured in *worker time*: when tasks
-are taken from a queue, its handler and its tenant are charged the tasks' expected run time.
+The *executor* runs this node's tasks, one in each of its worker slots. Tasks wait in many queues. The tasks of a queue
+have the same handler, priority, tenant and kind (an optional category, named by the submitter).
+
+To keep one busy handler or tenant from filling all slots, the dispatcher counts the *worker time* that each has used.
+Taking 10 tasks that are expected to run for 2 ms each charges 20 ms to their handler and 20 ms to their tenant.
 
 Among the queues that compete for the same worker slots, the order is:
 
@@ -25,7 +27,7 @@ from quorate.cluster.engine.dispatch.instructions import Slots
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import QUEUES
 
-# Despite its name, `QUEUES` lists the priorities. A priority's *level* is its position there, and 0 is the highest.
+# `QUEUES` holds the names of the priorities, highest first. A priority's *level* is its position, so 0 is the highest.
 LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
 LOWER_SHARE = 1 / 8  # the worker time that a waiting lower priority earns per second that a higher one uses
 QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors are considered again
@@ -37,8 +39,8 @@ _Rank = tuple[float, float, int]  # the handler's worker time, the tenant's work
 class _WorkerTime:
     """The worker time that each handler or tenant has used, by name, for start-time fair queueing.
 
-    `clock_s` is a virtual clock: the start of the most recent charge. A handler or tenant that was idle resumes from
-    there, so it cannot save up time.
+    `clock_s` is the time that the most recently served name had used before that turn. A name that has used less, for
+    example because it was idle, counts as having used `clock_s`. It therefore cannot save up time and spend it later.
     """
 
     used_s: dict[str, float] = field(default_factory=dict)
@@ -55,7 +57,7 @@ class _WorkerTime:
 
 @dataclass(slots=True, eq=False)
 class _Candidate:
-    """The queues of one handler, kind and priority, as a heap ordered by their tenants' worker time.
+    """A competitor for slots: the queues of one handler, kind and priority, in a heap ordered by tenant worker time.
 
     A heap entry is (the tenant's worker time when the entry was written, a tie breaker, the queue).
     """
@@ -105,7 +107,8 @@ class Dispatcher:
         if queue in self._queued:
             return
         self._queued.add(queue)
-        # A queue has a `call` (the shape of its arguments) if some nodes may be unable to run it, so it is kept apart.
+        # `queue.call` is normally None. It describes the tasks' arguments if some node's version of the handler rejects
+        # them. Such queues form their own candidate, because `run` checks `may_run` for only one queue per candidate.
         candidate_id = queue.handler, queue.kind, queue.priority, queue.call
         candidate = self._candidates.get(candidate_id)
         if candidate is None:
@@ -122,8 +125,8 @@ class Dispatcher:
     def run(self, slots: Slots, may_run: Callable[[QueueId], bool], take: Callable[[QueueId, int], int]) -> None:
         """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many.
 
-        `slots.room` is the number of tasks that the executor accepts now. `slots.group` is equal for tasks that
-        compete for the same slots.
+        `may_run(queue)` is false for a queue that must be skipped. For each handler and kind, `slots` reports how many
+        more tasks could start (`room`), their expected run time (`mean_s`), and which slots they use (`group`).
         """
         competitors: dict[tuple[bool, Hashable], list[_Candidate]] = {}  # by slot group
         for candidate in self._candidates.values():
@@ -160,7 +163,7 @@ class Dispatcher:
             self._groups.clear()
 
     def _choose(self, group: _SlotGroup, candidates: list[_Candidate], slots: Slots) -> _Candidate:
-        """Return the best candidate of the highest priority, unless a lower priority has earned the time for a task."""
+        """Return the best candidate of the highest priority, or of a lower one that is owed enough time for a task."""
         if len(candidates) == 1:
             return candidates[0]
         # For each priority level, find the candidate with the lowest rank, and store it as (rank, candidate).
@@ -186,9 +189,10 @@ class Dispatcher:
         slots: Slots,
         take: Callable[[QueueId, int], int],
     ) -> bool:
-        """Take tasks from the candidate's first queue. Return whether the candidate may yield more."""
+        """Take tasks from the candidate's first queue. Return whether to try the candidate again."""
         queue = candidate.first()
-        wanted, mean_s = slots.room(queue.handler, queue.kind), slots.mean_s(queue.handler, queue.kind)
+        wanted = slots.room(queue.handler, queue.kind)
+        mean_s = slots.mean_s(queue.handler, queue.kind)
         if wanted <= 0:
             return False
         levels = {other.level for other in candidates}

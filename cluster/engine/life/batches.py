@@ -8,9 +8,11 @@ identifies a task by its *key*, an integer ID. Nearly all of these tasks take th
 3. STORING_RESULT: the result, if there is one, is written to Kafka.
 4. MARKING: the node asks the ledger to *mark* the key as executed. Then the record's Kafka offset may be committed.
 
-A task is *undisturbed* as long as each step succeeds at the first attempt. Each event method here advances the
-undisturbed tasks of a batch. It returns the other tasks, which go through the transition table in `task_life.py` one by
-one.
+A task is *undisturbed* as long as it needs no special handling and each step succeeds at the first attempt.
+`TaskStore.undisturbed` maps the key of each such task to its current step.
+
+`TaskLife` passes each batch of events to a method here. The method advances the undisturbed tasks and returns the
+*other* tasks, which then go through the transition table in `task_life.py` one by one.
 
 Nothing here does I/O. The methods add their requests to the buffer `Steps.out`, to be carried out later.
 """
@@ -37,7 +39,7 @@ class Batches:
         self._store, self._steps = store, steps
 
     def arrived(self, records: Sequence[Record]) -> Sequence[Record]:
-        """Claim the first attempts of new keys, and return the other records."""
+        """Request claims for the new tasks that need no special handling, and return the other records."""
         store = self._store
         if store.is_stopping:
             return records
@@ -46,12 +48,14 @@ class Batches:
         keys: list[int] = []
         for record in records:
             key = record.task.key
-            # Leave out automatic retries, an operator's retries of dead tasks, and tasks whose handler must first
-            # check whether their effect has already happened.
-            is_disturbed = record.failed_attempt or record.retry_of or record.terms.is_always_checked
-            # Also leave out keys that were issued before the ledger's data was lost, so that their earlier claims are
-            # unknown, keys that are already in flight, and keys that are being cancelled.
-            if is_disturbed or key < lost_below or key in in_flight or key in cancelling:
+            if (
+                record.failed_attempt  # an automatic retry
+                or record.retry_of  # an operator's retry of a dead-lettered task
+                or record.terms.is_always_checked  # it must first be checked whether its effect has already happened
+                or key < lost_below  # issued by an earlier ledger that was lost, along with any claims on the key
+                or key in in_flight
+                or key in cancelling
+            ):
                 others.append(record)
             else:
                 in_flight[key] = record
@@ -65,9 +69,9 @@ class Batches:
         """Run the tasks whose first claim was granted, and return the other keys with their answers."""
         store = self._store
         session, undisturbed = store.session, store.undisturbed
-        # Many keys share one answer object, so examine each object once and remember the granting ones by `id()`.
-        # A claim counts only in the node's current *session*, its membership in the ledger, while the lease is held.
-        granting_ids: set[int] = set()
+        # A claim is valid only for the *session* that received it: the node's membership in the ledger, which lasts
+        # while the node renews its lease.
+        granting_ids: set[int] = set()  # the `id()` of each answer that grants a claim; many keys share one answer
         if store.is_leased and not store.is_stopping:
             granting_ids = {
                 answer_id
@@ -83,7 +87,8 @@ class Batches:
             else:
                 others.append((key, answer))
         tasks = [store.records[key].task for key in granted]
-        # Copy each task with attempt 1 and with the session as its lease.
+        # Copy each task, setting `attempt` to 1 and `lease` to the session. The executor runs the task only while that
+        # lease is current.
         self._steps.out.runs += [
             _new_tuple(
                 Task,

@@ -1,16 +1,18 @@
 """Decides when the tasks that are suspected of killing their node may run.
 
-A task is identified by its integer *key*. Before a suspect runs, the node *claims* it in the ledger, the state that
-Raft replicates. The claims that a dead node leaves behind show which tasks were in flight.
+A task can kill its node, for example by exhausting the memory, but nothing records which task it was. The cluster only
+knows which tasks the dead node had *claimed*, that is, had obtained the right to run. It blames the death on all of
+them, and dead-letters a task that has been blamed too often. This module protects the innocent ones.
 
-When a node dies, nothing records which of its tasks caused the death. A task that was in flight during two deaths is a
-*suspect*. If one more death would dead-letter a suspect, it runs *in isolation*: the node claims no other suspect beside
-it, so the ledger ties that death to it alone. Waiting suspects hold no claim and are not blamed. Suspects whose retry
-policy allows further deaths cannot be dead-lettered by the next one, so they run concurrently.
+A task that was blamed for two deaths is a *suspect*. It waits here, unclaimed and therefore safe from blame, until it
+is admitted. Suspects are admitted in order of arrival, and normally run concurrently.
 
-Other tasks could kill the node during an isolated run. So the node stops dispatching when such suspects arrive,
-and starts each of them when nothing else is running. After `EXCLUSIVE_S`, they run alongside tasks that are not
-suspects, so that a long task starves neither group.
+A suspect *needs isolation* if one more death would dead-letter it. Two rules then apply:
+
+1. It never runs together with another suspect.
+2. It does not run together with ordinary tasks, which could also kill the node. The node stops dispatching those, and
+   admits the suspect when the running ones have finished. This rule is lifted after `EXCLUSIVE_S`, so that one long
+   task cannot starve either the suspects or the ordinary tasks.
 """
 
 from __future__ import annotations
@@ -21,12 +23,12 @@ EXCLUSIVE_S = 30.0
 
 
 class Isolation:
-    """The suspects of one node. Their number is bounded by what is dispatched.
+    """The suspects of one node, by task key (integer ID). Only dispatched tasks arrive here, which bounds their number.
 
     Attributes:
-        waiting: Whether each waiting suspect needs isolation, by key, in order of arrival.
-        admitted: The same for the suspects that may be claimed and run.
-        exclusive_until: When the node dispatches other tasks again, or None if it does so now.
+        waiting: Maps each waiting suspect to whether it needs isolation, in order of arrival.
+        admitted: Maps each suspect that may be claimed and run to whether it needs isolation.
+        exclusive_until: The time until which ordinary tasks are held back (rule 2), or None if they are not.
     """
 
     def __init__(self) -> None:
@@ -49,12 +51,15 @@ class Isolation:
         """Return the next suspect that may be claimed now, if any. `is_busy()` says whether other tasks are running."""
         if self.exclusive_until is not None and (now >= self.exclusive_until or not self._is_needed()):
             self.exclusive_until = None
-        # Nothing joins a suspect that runs in isolation.
+        # Admit no other suspect while one runs in isolation.
         if not self.waiting or any(self.admitted.values()):
             return None
         key, needs_isolation = next(iter(self.waiting.items()))
-        if needs_isolation and (self.admitted or (self.exclusive_until is not None and is_busy())):
-            return None
+        if needs_isolation:
+            if self.admitted:  # rule 1: wait for the other suspects to finish
+                return None
+            if self.exclusive_until is not None and is_busy():  # rule 2: wait for the ordinary tasks to finish
+                return None
         self.admitted[key] = self.waiting.pop(key)
         return key
 

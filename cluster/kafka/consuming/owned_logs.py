@@ -1,8 +1,11 @@
 """The partitions that this node currently reads, shared by the threads of the log scanner (`log_scanner.py`).
 
-Ownership is by partition *number*: the owner of number 3 reads partition 3 of several topics. A `Grant` is this node's
-ownership of one number, and its `epoch` increases with each new owner. A grant is *leaving* while it is handed over to
-another node. Each partition that is open under a grant has an `OwnedLog`, called `log` below.
+Nodes own partition *numbers*: the owner of number 3 reads partition 3 of several topics. A `Grant` is this node's
+ownership of one number. Its `epoch` increases with each new owner, and it is *leaving* during a handover to another
+node.
+
+The scanner passes the current grants to `OwnedLogs.assign`, and opens their partitions with `OwnedLogs.open`. Each
+open partition is represented by an `OwnedLog`, called `log` below.
 
 Changes are reported as events to the `inbox` of the thread that dispatches tasks. One lock keeps each partition's
 events in order: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
@@ -25,17 +28,18 @@ _assignments = itertools.count(1)
 
 
 class OwnedLog:
-    """One partition during one period of reading it, which is called an assignment.
+    """The reading state of one partition, from when it is opened until it is closed.
 
-    `opening` has the offsets and the checkpoint that were read from Kafka when the assignment began.
+    `opening` says where to start reading, according to the progress that was last saved in Kafka.
 
     Attributes:
-        id: The topic and the partition number.
-        partition: The topic, the partition number and a unique ID of this assignment. Events carry this value.
+        id: The pair (topic, partition number).
+        partition: The same pair plus a serial number, which is new each time the partition is opened. Events carry
+            this value, so that an event from before a reopening can be told from a current one.
         position: The next offset to scan.
-        unverified_offset: The offset of the first fetch, or None once the scanner has checked that Kafka did not
-            truncate the partition. It is one before `position` if that record still exists. The record's Kafka leader
-            epoch reveals an earlier truncation, and lets the client library detect later ones.
+        unverified_offset: The offset at which the first fetch starts. This is normally `position - 1`: the scanner
+            reads that record again to verify that Kafka has not truncated the partition, and then sets this to None.
+            The record also gives the Kafka client the leader epoch that it needs to detect later truncations.
         saved: Tracks the committed offset and the commits that are still pending.
     """
 
@@ -51,7 +55,7 @@ class OwnedLog:
 class OwnedLogs:
     """The open partitions, and the grants by partition number.
 
-    Any thread may call these methods. `grants` and `logs` are replaced and never changed, so reading needs no lock.
+    Any thread may call these methods. `grants` and `logs` are copied on write, so reading them needs no lock.
 
     Attributes:
         truncated: Partitions that were closed because their log may have been truncated, and are not open again yet.
@@ -85,7 +89,8 @@ class OwnedLogs:
                 log = OwnedLog(partition, grant, opening)
                 # Clean means that the previous owner handed over gracefully, and that no truncation is suspected.
                 is_clean = grant.is_clean and partition not in self.truncated
-                self.logs, self.truncated = {**self.logs, partition: log}, self.truncated - {partition}
+                self.logs = {**self.logs, partition: log}
+                self.truncated -= {partition}
                 self._inbox.put(Opened(log.partition, opening.start, opening.end, opening.checkpoint, is_clean))
 
     def deliver(self, log: OwnedLog, scanned: Scanned) -> None:

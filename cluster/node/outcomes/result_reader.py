@@ -5,14 +5,18 @@ indexes each record under its task's *key*, an integer ID that the cluster issue
 index keeps the value or the offsets at which to read it again. For a dead task, it keeps the error, and whether the
 task is *settled*, which means that an operator has retried or discarded it.
 
-A task that returns None stores no result, so a missing result normally means None. But a node that starts late also
-misses the results that Kafka has already deleted, and must report those as gone. For that it needs the *floor*, a key
-above all keys whose results have expired. Running nodes therefore publish their floor in the results topic
-periodically. A starting node adopts the published floor if it is recent. Otherwise it assumes that the result of any
-task so far may have been deleted.
+A task that returns None stores no result, so a missing result normally means None. But it can also mean that Kafka
+deleted the result before this node started, and such a result must be reported as gone. The *floor* separates the two
+cases: it is a key above all keys whose results have expired. With a floor of 500, a missing result is None for task
+700, but may have been deleted for task 300.
 
-Kafka keeps a result for some extra time after its TTL, called the *slack*. This lets a node publish a floor that covers
-the result before Kafka deletes it.
+A node that has just started gets its floor from the nodes that ran before it:
+
+1. Running nodes periodically publish their floor in the results topic.
+2. Kafka keeps each result for some extra time after its TTL, called the *slack*. A floor above the result's key is
+   therefore published before Kafka deletes the result.
+3. The new node adopts the newest published floor if it is recent. Otherwise any result so far may have been deleted, so
+   its floor is the lowest key that has not been issued yet.
 """
 
 from __future__ import annotations
@@ -45,7 +49,8 @@ POLL_S = 0.2
 UPKEEP_EVERY_S = 1.0
 QUORUM_TIMEOUT_S = 1.0
 FLOORS_PER_SLACK = 4  # the floor is published this many times per slack period
-# A published floor is recent for this fraction of the slack. Any result that has expired since then is still in Kafka.
+# A published floor is recent if its age is below this fraction of the slack. Kafka then still has every result that
+# expired after the floor was published.
 RECENT_FLOOR_SLACK_FRACTION = 0.5
 
 RecordPosition = tuple[int, int]  # partition and offset
@@ -98,7 +103,7 @@ class ResultReader:
         )
         self._settled = SettledDead()
         self._is_floor_known = False  # True once this node has adopted a floor, or found that it needs none
-        self._is_retention_set = True  # False if setting the results topic's retention failed
+        self._has_retention_failed = False  # whether setting the results topic's retention failed
         self._newest_published = _PublishedFloor()  # by any node
         self._last_publish_ms = 0  # by this node
         self._upkeep_at = 0.0
@@ -106,7 +111,10 @@ class ResultReader:
         self.start, self.stop = self._thread.start, self._thread.stop
 
     def find(self, key: int) -> Found:
-        """Look up a result in memory. The answer has its value, or offset ranges (spans) to `fetch`, or `is_gone`."""
+        """Look up a result in memory, without reading from Kafka.
+
+        The answer has the result's value, or the offset ranges (*spans*) to pass to `fetch`, or says that it is gone.
+        """
         with self._lock:
             return self._index.find(key, _now_ms())
 
@@ -127,9 +135,9 @@ class ResultReader:
     def _read_spans(self, topic: TopicSlice, wanted: Mapping[int, Sequence[Span]], deadline: float) -> dict[int, Found]:
         """Return each key's newest result, or that it is gone. Keys with a span that was not read are omitted."""
         spans = {span for key_spans in wanted.values() for span in key_spans}
-        values: dict[int, tuple[int, Found]] = {}  # with timestamps, because the newest result wins
+        values: dict[int, tuple[int, Found]] = {}  # by key, the timestamp and the newest result so far
         for span in spans:
-            if time.monotonic() >= deadline:
+            if time.monotonic() >= deadline:  # out of time: skip this span, and omit the keys that depend on it
                 unread = {key for key, key_spans in wanted.items() if span in key_spans}
                 wanted = {key: key_spans for key, key_spans in wanted.items() if key not in unread}
                 continue
@@ -138,7 +146,10 @@ class ResultReader:
                 if record.offset >= span.stop:
                     break
                 key = int.from_bytes(record.key, "big") if record.key != FLOOR_KEY else 0
-                if key in wanted and record.stored_ms >= values.get(key, (0, None))[0]:
+                if key not in wanted:
+                    continue
+                newest_ms, _ = values.get(key, (0, None))
+                if record.stored_ms >= newest_ms:
                     has_expired = self._index.has_expired(record.stored_ms, _now_ms())
                     found = Found(is_gone=True) if has_expired else Found(record.value)
                     values[key] = record.stored_ms, found
@@ -204,7 +215,7 @@ class ResultReader:
         retention_s, segment_s = self._ttl_s + self._slack_ms / 1000, self._slack_ms / 1000
         reason = set_retention(self._kafka, self._results_topic, retention_s, segment_s)
         if reason is not None:
-            self._is_retention_set = False  # Kafka may delete results before a published floor covers them
+            self._has_retention_failed = True  # Kafka may delete results before a published floor covers them
             _log.warning("results_kept_as_the_topic_says why=%s", reason)
         start_offsets = self._retry_until_available(self._topic_offsets.begins)
         end_offsets = self._retry_until_available(self._topic_offsets.read)
@@ -282,7 +293,7 @@ class ResultReader:
             return
         if not self._is_floor_known:
             self._adopt_floor(now_ms)
-        elif (
+        elif (  # there is a floor to publish, and neither this node nor another has published one for a while
             self._index.floor
             and max(self._last_publish_ms, self._newest_published.at_ms) < now_ms - self._slack_ms // FLOORS_PER_SLACK
         ):
@@ -294,7 +305,7 @@ class ResultReader:
         """Give the index a floor: the published one if it is recent, or else the first key that was never issued."""
         published = self._newest_published
         is_recent = published.at_ms > now_ms - int(self._slack_ms * RECENT_FLOOR_SLACK_FRACTION)
-        is_trusted = is_recent and self._is_retention_set
+        is_trusted = is_recent and not self._has_retention_failed
         floor = published.key if is_trusted else self._first_unissued_key(QUORUM_TIMEOUT_S)
         if floor is None:
             return  # no quorum; the next call tries again
