@@ -3,9 +3,10 @@
 The *ledger*, the state that Raft replicates, answers every command. Each replica stores the answers for a while, so
 that a command that is proposed twice gets the same answer.
 
-Codes are not stored, but derived from the message when a stored answer is read. Replicas discard stored answers based
-on their size and must all discard the same ones. The stored bytes therefore stay those of version 0.1, which has no
-codes and matches the end of the message.
+A stored answer must have the same size on every replica, because replicas discard old answers at a size limit and must
+all discard the same ones. Some replicas may still run version 0.1, which has no codes. The code is therefore removed
+before an answer is stored. When the answer is read, the code is restored from the end of the message, which is also how
+version 0.1 recognizes the refusal.
 """
 
 from __future__ import annotations

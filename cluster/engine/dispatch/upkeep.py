@@ -32,7 +32,10 @@ COMMIT_EVERY_S = 0.2
 
 
 class Upkeep:
-    """Reports the progress of the owned partitions. `leaving` has the assignments that are being handed over."""
+    """Decides which offsets to commit and when a handover is ready, and summarizes the index.
+
+    The caller adds an assignment to `leaving` to begin its handover.
+    """
 
     def __init__(
         self, index: Index, held: HeldRecords, ordering: Ordering, lender: Lender, ledger: Ledger, node: NodeState
@@ -43,7 +46,7 @@ class Upkeep:
         self._next_commit_s = 0.0
 
     def progress(self, now: float) -> list[Progress]:
-        """Return what to commit now, including the last commit of each partition that is ready to be handed over."""
+        """Return the offset commits that are due, including the last one of each partition whose handover is ready."""
         partitions, found = self._index.partitions, []
         for assignment in list(filter(self._may_hand_over, self.leaving)):
             self.leaving.remove(assignment)
@@ -54,40 +57,45 @@ class Upkeep:
         return [progress for progress in found if progress is not None]
 
     def summary(self) -> IndexSummary:
-        """Count the unfinished tasks by handler and kind, and estimate the memory that they take."""
+        """Count the unfinished tasks by handler and kind (a named subset of its tasks), and estimate their memory."""
         counts: dict[tuple[str, str], QueueCount] = {}
         in_doubt = self._held.in_doubt()
         for subqueue in self._index.subqueues():
             origin = subqueue.origin  # identifies the queue and the partition
-            queue, waiting, held = origin.queue, subqueue.waiting, self._held.counts.get(origin, 0)
-            if queue != UNREADABLE:  # that queue has the records that are not tasks
-                # Tasks that wait behind another with their order key are outside the subqueue, but count as waiting.
-                ordered, since_ms = self._ordering.waiting_in(origin)
-                # `since_ms` is when the oldest waiting task of either group was stored, or 0 if no task waits.
-                if waiting:
-                    since_ms = min(since_ms, subqueue.since_ms) if since_ms else subqueue.since_ms
-                waiting += ordered
-                unfinished = len(subqueue.open)
-                dispatched = max(0, unfinished - waiting - held)
-                count = QueueCount(
-                    queue.handler,
-                    queue.kind,
-                    queue.lane,
-                    waiting=waiting,
-                    dispatched=dispatched,
-                    held=held,
-                    queues=1,
-                    since_ms=since_ms,
-                    in_doubt=in_doubt.get(origin, 0),
-                    ordered=ordered,
-                )
-                handler_kind = queue.handler, queue.kind
-                counts[handler_kind] = _sum(counts[handler_kind], count) if handler_kind in counts else count
-        partitions = self._index.partitions.values()
+            queue = origin.queue
+            if queue == UNREADABLE:  # that queue has the records that are not tasks
+                continue
+            # Tasks that must run in order wait for their predecessors in `Ordering`. The subqueue counts these blocked
+            # tasks as unfinished, but not as waiting.
+            blocked, oldest_ms = self._ordering.waiting_in(origin)  # the time is 0 if none is blocked
+            ready = subqueue.waiting
+            if ready:
+                oldest_ms = min(oldest_ms, subqueue.since_ms) if oldest_ms else subqueue.since_ms
+            waiting = ready + blocked
+            held = self._held.counts.get(origin, 0)
+            unfinished = len(subqueue.open)
+            count = QueueCount(
+                queue.handler,
+                queue.kind,
+                queue.lane,
+                waiting=waiting,
+                dispatched=max(0, unfinished - waiting - held),
+                held=held,
+                queues=1,
+                since_ms=oldest_ms,
+                in_doubt=in_doubt.get(origin, 0),
+                ordered=blocked,
+            )
+            handler_kind = queue.handler, queue.kind
+            counts[handler_kind] = _sum(counts[handler_kind], count) if handler_kind in counts else count
+        read_to_end = [  # legacy topics, in which older versions stored tasks, are not reported
+            partition.id.number
+            for partition in self._index.partitions.values()
+            if not is_legacy(partition.id.topic) and partition.position >= partition.end
+        ]
         return IndexSummary(
             counts=list(counts.values()),
-            # The partitions of the task topic that have been read to their end once.
-            partitions=[one.id.number for one in partitions if not is_legacy(one.id.topic) and one.position >= one.end],
+            partitions=read_to_end,
             index_bytes=self._index.size_bytes() + HELD_RECORD_BYTES * len(self._held),
             cached_bytes=self._index.cached_bytes + self._ordering.cached_bytes,
         )
@@ -105,4 +113,5 @@ class Upkeep:
 def _sum(first: QueueCount, second: QueueCount) -> QueueCount:
     """Add two counts, keeping the lane (cost class) of the one whose oldest task has waited longer."""
     is_second_older = 0 < second.since_ms < (first.since_ms or math.inf)
+    # `add_counts` keeps the lane of its first argument.
     return add_counts(second, first) if is_second_older else add_counts(first, second)

@@ -1,19 +1,15 @@
-"""The state that a node keeps for a task that needs a claim: its record, its guarantee, and its current step.
+"""The state that a node keeps for a task that needs a claim: its Kafka record, its guarantee, and its current step.
 
-The *ledger* is the state that Raft replicates. It knows a task by its *key*, an integer ID, and a node by its
-*session*, a leased membership. A *claim* in the ledger gives one session the right to run a task, and starts a numbered
-*attempt*. A *mark* records that the task has finished, with any outcome.
+Some tasks, such as retries and exactly-once tasks, need permission to run (`record_classifier.py` has the rules). The
+node requests this permission, a *claim*, from the *ledger*, the state that Raft replicates. Each claim starts a
+numbered *attempt*. The node then runs the task, stores its outcome, and marks it as finished in the ledger.
+`ClaimedTask` follows one task through these steps, which `State` lists.
 
-Retries and exactly-once tasks, among others, are claimed before they run (`record_classifier.py` has the rules). First
-runs of at-least-once tasks usually start without a claim. If the node loses the task's Kafka partition during such a
-run, it claims the task while it is running, so that the partition's next owner does not start it too.
+An attempt can be interrupted, for example by the death of its node. The next node to claim the task has two questions:
 
-Two mechanisms deal with interrupted attempts:
-
-- The handler's *check* is a function that reports whether that attempt took effect. If the check keeps answering
-  unknown, the task is *in doubt* until an operator decides.
-- A task that was in flight during several node deaths is a *suspect*: it may be their cause. Before it is
-  dead-lettered for that, it runs *in isolation* from other suspects (`isolation.py`).
+- Did the interrupted attempt take effect? A handler can provide a function that finds out, called its *check*.
+  If the check keeps answering unknown, an operator must decide.
+- Did the task kill the node? `Record` counts such deaths, so that a task that keeps causing them is dead-lettered.
 """
 
 from __future__ import annotations
@@ -35,13 +31,12 @@ SUSPECT_DEATHS = 2  # a task that was in flight during this many node deaths may
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """The guarantee of a task, from its handler or its submit. Records with the same terms share one instance.
+    """A task's delivery guarantee and the options that go with it. Records with equal terms share one instance.
 
     Attributes:
         is_always_checked: Whether the check also runs before the first attempt (`check_when="always"`).
-        settle_s: How long to wait before the check, so that an ended attempt's effect has become visible.
-        deaths_max: The number of node deaths after which the task is dead-lettered. The last one must happen while the
-            task runs in isolation.
+        settle_s: How long to wait before the check, so that the previous attempt's effect has become visible.
+        deaths_max: The number of node deaths after which the task is dead-lettered.
     """
 
     guarantee: Guarantee
@@ -54,13 +49,13 @@ class Record(NamedTuple):
     """A task record as it was read from Kafka.
 
     Attributes:
-        task: The run to start, without its attempt number.
+        task: The task to pass to the executor, still without an attempt number.
         failed_attempt: For a retry, the number of the attempt that it follows. It is 0 in the task's first record.
         origin: The queue and partition that the record came from.
         value: The record's bytes, from which copies are made.
-        deaths: Node deaths that the task may have caused before this record was claimed.
+        deaths: The number of node deaths that the task may have caused before this record was claimed.
         retry_of: The key of the dead task that an operator retried as this one, or 0.
-        last_harmless_attempt: Attempts up to this number do not count as node deaths, according to the ledger.
+        last_harmless_attempt: The ledger shows that no attempt up to this number ended in the death of its node.
     """
 
     task: Task
@@ -75,19 +70,22 @@ class Record(NamedTuple):
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the task is suspected of killing its node (see `isolation.py`)."""
+        """Whether the task was in flight during so many node deaths that it may be their cause."""
         return self.deaths >= SUSPECT_DEATHS
 
     @property
     def needs_isolation(self) -> bool:
-        """Whether one more node death would dead-letter the task."""
+        """Whether one more node death would dead-letter the task.
+
+        It must then run apart from other suspects, so that it is not blamed for a death they cause (`isolation.py`).
+        """
         return self.deaths + 1 >= self.terms.deaths_max
 
 
 class State(enum.Enum):
     """The step that a task is waiting for. Only one step is in progress, so an event for another state is stale."""
 
-    SUSPECTED = "waiting for its turn as a suspect"  # without a claim
+    SUSPECTED = "waiting for its turn as a suspect"  # see `Record.is_suspect`; the task has no claim yet
     CLAIMING = "claiming"
     SETTLING = "settling"  # waiting until its check is due
     CHECKING = "checking"
@@ -95,21 +93,22 @@ class State(enum.Enum):
     STORING_RESULT = "storing its result"
     STORING_RETRY = "storing its retry"
     STORING_DEAD = "storing it as dead"
-    MARKING = "being marked"
+    MARKING = "being marked"  # the ledger is recording that the task has finished, with any outcome
     FAILING = "failing"  # the ledger is recording that the attempt failed
     RELEASING = "releasing"  # the ledger is ending the claim, so that the task can be claimed again
-    DOUBTING = "becoming doubted"  # the ledger is recording that the task is in doubt
+    DOUBTING = "becoming doubted"  # the ledger is recording that an operator must decide if the task took effect
 
 
 class RunEnd(NamedTuple):
     """The end of a run that did not succeed.
 
     Attributes:
-        retry_after_s: For FAILED and DIED, the retry policy's delay, or None if there is no retry.
-        rule: The retry rule under which the failure counts.
+        key: The task's ID.
+        retry_after_s: If `ending` is FAILED or DIED, the delay before the retry, or None if there is no retry.
+        rule: The name of the retry policy's rule that matched the exception, or "" for the main policy.
         why: The reason why there is no retry, if `error` does not explain it.
         classes: The class names of the raised exception.
-        next_arguments: Replace the task's arguments if it is retried.
+        next_arguments: The arguments for the retry, if they replace the task's own.
     """
 
     key: int
@@ -124,7 +123,15 @@ class RunEnd(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class ClaimedTask:
-    """One task's state. `attempt` and `session` identify its current or last claim; attempt 0 means it has none."""
+    """One task's state.
+
+    `attempt` and `session` identify its current or last claim; attempt 0 means it has none. A *session* is a node's
+    leased membership in the ledger.
+
+    A task can also get here while it is already running. First runs of at-least-once tasks usually start without a
+    claim. If the node loses the task's Kafka partition during such a run, it claims the task then (`is_claiming`), so
+    that the partition's next owner does not start it too.
+    """
 
     record: Record
     state: State = State.CLAIMING
@@ -156,8 +163,8 @@ class ClaimedTask:
     def lost_attempts(self) -> int:
         """The number of this record's attempts that were lost because the node that had claimed them died.
 
-        Of all attempts so far, two groups are ruled out: the early ones, which belong to previous records or are known
-        to be harmless, and those that this process claimed itself.
+        For example, a retry record follows attempt 2, and this process gets attempt 5 with its first claim. Attempts 3
+        and 4 were then lost, unless `Record.last_harmless_attempt` rules them out.
         """
         last_ruled_out = max(self.record.failed_attempt, self.record.last_harmless_attempt)
         return max(0, self.attempt - last_ruled_out - self.claims) if self.is_recovered else 0

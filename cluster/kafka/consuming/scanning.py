@@ -1,12 +1,13 @@
 """Reads the Kafka partitions that this node owns, and passes their records to the inbox of the dispatching thread.
 
-This reading is called the *scan*. It covers the partitions that another thread has *opened*, by looking up where to
-start and adding an `OwnedLog` (called `log` below) to `OwnedLogs`. If Kafka turns out to have truncated a partition,
-the scan closes it, and the other thread opens it again.
+This reading, the *scan*, works together with the *keeper* thread in `log_scanner.py`:
 
-That thread also commits offsets and writes *checkpoints*: lists of a partition's unfinished offsets, stored as records
-in the partition itself. A commit may point to a checkpoint only after the scan has read it back. `log.saved` tracks the
-commits and checkpoints of a partition.
+1. The keeper *opens* a partition: it looks up where to start, and adds an `OwnedLog` (`log` below) to `OwnedLogs`.
+2. The scan assigns the partition to its consumer, and passes the records on.
+3. If Kafka turns out to have truncated the partition, the scan closes it, and the keeper opens it again.
+
+The keeper also writes *checkpoints*: lists of a partition's unfinished offsets, stored as records in the partition
+itself. Its commits may refer to a checkpoint only after the scan has read that checkpoint back.
 
 While the inbox is full, the consumer is not polled, so the client library stops at its read-ahead limit. Each fetch
 takes a bounded share of every partition, so a large backlog does not starve the other partitions.
@@ -51,7 +52,7 @@ class Scan:
     """
 
     def __init__(self, owned: OwnedLogs, inbox: LogInbox, errors: ReaderErrors, changed: Callable[[], None]) -> None:
-        """`changed()` wakes the thread that opens partitions and commits offsets, when there may be work for it."""
+        """`changed()` wakes the keeper. It is called when there may be a partition to open or an offset to commit."""
         self._owned, self._inbox, self._errors, self._changed = owned, inbox, errors, changed
         self._assigned: Mapping[PartitionId, OwnedLog] = {}
         self._backoff_s = BACKOFF_S[0]
@@ -73,6 +74,7 @@ class Scan:
             self._backoff_s = min(2 * self._backoff_s, BACKOFF_S[1])
 
     def _follow_ownership(self, consumer: Consumer) -> None:
+        """Make the consumer's assignment match the open partitions."""
         old, new = self._assigned, self._owned.logs
         if new is not old:
             if gone := [TopicPartition(*key) for key, log in old.items() if new.get(key) is not log]:
@@ -82,6 +84,7 @@ class Scan:
             self._assigned = new
 
     def _handle(self, messages: Sequence[Message]) -> None:
+        """Deliver the records among `messages`, one batch per partition, and then handle the errors among them."""
         if not messages:
             return
         errors: list[Message] = []
@@ -100,23 +103,28 @@ class Scan:
             self._handle_error(message)
 
     def _deliver(self, log: OwnedLog, records: list[Message]) -> None:
-        """Pass on one partition's records, or reopen the partition if its log was truncated."""
-        saved, first, last_epoch = log.saved, records[0], epoch_of(records[-1])
-        # `log.position` is the next offset to scan. The first fetch starts one record earlier, to detect truncation. If
-        # that record has a newer Kafka leader epoch than before, or if any other record below `log.position` arrives,
-        # the partition was truncated. Otherwise the record is skipped, as it was already read.
+        """Pass on one partition's records, or reopen the partition if Kafka has truncated it.
+
+        To detect a truncation, the first fetch overlaps by one record. To continue at offset 100 (`log.position`), it
+        starts at 99 (`log.unverified_offset`). If record 99 has a newer leader epoch than any seen so far, Kafka has
+        replaced it. Any other record below `log.position` also shows a truncation.
+        """
+        saved = log.saved  # the state of the partition's commits and checkpoints
+        first, last_epoch = records[0], epoch_of(records[-1])
         if (first.offset() or 0) < log.position:
             is_replaced = saved.leader_epoch != UNKNOWN and epoch_of(first) > saved.leader_epoch
             if first.offset() != log.unverified_offset or is_replaced:
                 return self._reopen(log)
-            del records[0]
+            del records[0]  # the overlap, which was already read
         log.unverified_offset = None
         saved.leader_epoch = max(saved.leader_epoch, last_epoch)
         if records:
             offsets, keys, values = columns_of(records)
             log.position = offsets[-1] + 1
             self.records += len(offsets)
-            groups = [] if log.is_leaving else group_records(log.id[0], offsets, keys, values)
+            topic, _ = log.id
+            # Group the tasks by queue. A partition that is being handed over to another node yields no more tasks.
+            groups = [] if log.is_leaving else group_records(topic, offsets, keys, values)
             self._owned.deliver(log, Scanned(log.partition, groups, log.position, records[0].timestamp()[1]))
             # Records that were not passed on as tasks may be checkpoints that a commit is waiting for.
             if sum(len(group.offsets) for group in groups) < len(offsets):
@@ -137,5 +145,6 @@ class Scan:
             self._errors.add(error)
 
     def _reopen(self, log: OwnedLog) -> None:
+        """Close a partition that may have been truncated, and wake the keeper to open it again."""
         self._owned.close(log, is_truncated=True)
         self._changed()

@@ -63,11 +63,11 @@ class CancelReporter:
     ) -> None:
         self._table, self._ledger, self._executor, self._wake = table, ledger, executor, wake
         self._fast_path, self._life = fast_path, life
-        self._cancelled = CancelledTasks()
+        self._cancelled = CancelledTasks()  # the cancelled tasks that are still in flight on this node
         self._pending: _PendingReport | None = None
         self._reported = (0, 0)  # the session, and the number of the newest cancellation that it has reported
         self._retry_at = 0.0
-        self._state = CancelsState()
+        self._state = CancelsState()  # this turn's snapshot of the table
         table.on_change = wake
 
     def unwanted(self) -> Mapping[int, CancelRequest]:
@@ -109,7 +109,7 @@ class CancelReporter:
         with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
             if to_stop.interrupt:
                 self._executor.return_or_interrupt(to_stop.interrupt, kill_after_s=None)
-            if to_stop.kill:
+            if to_stop.kill:  # forced cancellations: these tasks are killed if they ignore the interrupt
                 self._executor.return_or_interrupt(to_stop.kill, kill_after_s=KILL_AFTER_S)
         self._finish_report(now)
         self._send_report(now)

@@ -51,7 +51,7 @@ class TaskHistory:
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
-        """Send the runs that have ended since the last call to Kafka."""
+        """Write to Kafka the runs that have ended since the last call."""
         with self._store_lock:
             runs, left_out = self._history_buffer.take()
             self.counters["history_runs"] += len(runs)
