@@ -25,22 +25,24 @@ from quorate.cluster.values.log.queues import QueueId
 
 CHECKPOINT_EVERY_S = 2.0
 CHECKPOINT_BYTES_PER_S = 50_000  # large checkpoints are written less often
-CHECKPOINT_BYTES_PER_QUEUE = 100
-SAMPLE_BYTES_MIN = 64 << 10
-SAMPLES = 1000
+CHECKPOINT_BYTES_PER_QUEUE = 100  # the estimated size of a queue's entry in a checkpoint, without its offsets
+SAMPLE_BYTES_MIN = 64 << 10  # the smallest distance between two samples
+SAMPLES = 1000  # about this many samples cover the log from the oldest unfinished record on
 
 
 class Partition:
     """The state of one partition during one period of ownership.
+
+    `Index` (`index.py`) updates `open`, `subqueues` and `changes` as tasks are scanned and finished.
 
     Attributes:
         open: All unfinished offsets below `position`.
         position: The offset after the last scanned record.
         end: The end of the log when the partition was opened.
         is_leaving: Whether the partition is being handed over to another node, so that no more of its tasks start.
-        changes: Counts the scans and completions, so that an unchanged partition gets no new checkpoint.
-        copied_ms: For each task that has been copied to the end of the partition, by Kafka key, the time at which its
-            original record was stored. The entry is removed when the scan reaches the copy.
+        changes: How often `open` has been updated. A new checkpoint is written only if this number has grown.
+        copied_ms: Maps the Kafka key of a copied task to the time at which its original record was stored. `sweep.py`
+            adds the entry, and `first_stored_ms` removes it when the scan reaches the copy.
         subqueues: The unfinished tasks by queue (handler, priority, tenant and so on).
         is_clean: Whether the previous owner handed over gracefully.
     """
@@ -67,16 +69,17 @@ class Partition:
         """Record that the log has been read up to `position`, which took `size` more bytes."""
         self.position = max(self.position, position)
         self._scanned_bytes += size
-        # Space the samples so that about `SAMPLES` of them cover the log from the oldest unfinished record on.
-        step = max(SAMPLE_BYTES_MIN, (self._scanned_bytes - self._samples[0][1]) // SAMPLES)
-        if self._scanned_bytes - self._samples[-1][1] >= step:
+        _, first_sample_bytes = self._samples[0]
+        _, last_sample_bytes = self._samples[-1]
+        step = max(SAMPLE_BYTES_MIN, (self._scanned_bytes - first_sample_bytes) // SAMPLES)
+        if self._scanned_bytes - last_sample_bytes >= step:
             self._samples.append((self.position, self._scanned_bytes))
 
     def first_stored_ms(self, keys: Sequence[bytes], stored_ms: int) -> int:
         """Return the earliest time at which any of these newly scanned tasks was stored.
 
-        `stored_ms` is the time of their records. A copied task uses its time from `copied_ms` instead, so that copying
-        does not make it look younger.
+        `stored_ms` is when the scanned records were stored. If a record is a copy, the time of the original is popped
+        from `copied_ms` and used instead, so that copying does not make a task look younger.
         """
         return min(self.copied_ms.pop(key, stored_ms) for key in keys) if self.copied_ms else stored_ms
 
@@ -97,13 +100,17 @@ class Partition:
     def progress(self, now: float, *, is_last: bool = False) -> Progress | None:
         """Return the offset and checkpoint to commit, and note them as reported. Return None if nothing has changed.
 
-        A checkpoint is included only if some task has stayed unfinished for a whole checkpoint interval. Otherwise the
-        committed offset is recent enough. `is_last` asks for the final commit of a handover, which is never None.
+        A checkpoint is considered once per interval. It is included only if a task that was scanned before the interval
+        began is still unfinished. Otherwise, the next owner would scan at most one interval's records again.
+
+        Pass `is_last` for the final commit of a handover. A checkpoint is then considered immediately, and the result
+        is never None.
         """
         oldest, checkpoint = self.oldest, None
         self._trim_samples(oldest)
         if is_last or now >= self._next_checkpoint_s:
-            # A roaring bitmap takes two bytes per member or one bit per offset in its range, whichever is less.
+            # Estimate the checkpoint's size, which sets the length of the next interval. Its offsets are stored in
+            # roaring bitmaps, which take two bytes per member or one bit per offset in the range, whichever is less.
             bitmap_bytes = min(2 * len(self.open), (self.position - oldest) // 8)
             size = bitmap_bytes + CHECKPOINT_BYTES_PER_QUEUE * len(self.subqueues)
             has_waited_an_interval = oldest < self._position_at_last_interval

@@ -1,21 +1,21 @@
-"""Sends many tasks' requests to the ledger in few calls, and repeats each call until it is answered.
+"""Batches the ledger requests of many tasks into few calls, and repeats each call until it is answered.
 
 The *ledger* is the state that Raft replicates. It tracks each task by its integer ID, its *key*. A node *claims* a key
 to get the exclusive right to run the task. It then ends the claim in one of four ways:
 
 - *mark*: the task has finished, with an outcome such as "done" or "dead";
-- *release*: the run never started;
+- *release*: the node gives the claim back without having started the task;
 - *fail*: the attempt failed, and will be retried;
 - *doubt*: an operator must decide whether the run took effect.
 
 The first attempt of an at-least-once task usually runs without a claim, and is only marked.
 
-Each request arrives as an *instruction*. Instructions of the same type share a call, because one more Raft entry costs
-as much as 400 more keys in an entry. A task waits for its claim or release, so those are sent immediately, unless
-several such calls are already in flight. Every other type is sent at most once per `GATHER_S`.
+An extra Raft entry costs as much as 400 extra keys in an entry, so requests (*instructions*) of the same `CallType`
+share a call. Marks, failures and doubts are sent at most once per `GATHER_S` for each type. Claims and releases hold up
+a task, so they are sent immediately, unless too many calls are already in flight.
 
-A call whose outcome is unknown is repeated under its call ID. If the ledger has forgotten the ID, or has refused the
-call, a new call is made. That is safe, because each of these operations can be applied twice.
+If it is unknown whether a call took effect, the call is repeated under the same call ID. If the ledger has forgotten
+the ID, or has refused the call, a new call is made. That is safe, because each operation can be applied twice.
 """
 
 from __future__ import annotations
@@ -43,14 +43,17 @@ from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError
 CALL_KEYS_MAX = 4096  # the most keys that the ledger accepts in one call
 CALLS_IN_FLIGHT_MAX = 4  # per `CallType`
 GATHER_S = 0.010  # how long instructions are collected for one call
-UNAWAITED_GATHER_S = 0.050  # for the marks of successful tasks without a claim, while nothing waits for them
+UNAWAITED_GATHER_S = 0.050  # replaces `GATHER_S` for `_UNCLAIMED_SUCCESSES` while nothing is waiting for those marks
 REPEAT_AFTER_S = 0.2  # the delay before an unanswered call is repeated
 
 LedgerInstruction = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt
 
 
 class Ledger(Protocol):
-    """The part of `KeyService`, the ledger's client, that this module uses. `execute_future` marks keys."""
+    """The part of `KeyService`, the ledger's client, that this module uses.
+
+    A `Pair` is a key and an attempt number. `execute_future` is the ledger's name for marking keys.
+    """
 
     def claim_future(self, pairs: Sequence[Pair]) -> Future[list[ClaimAnswer]]: ...
     def release_future(self, pairs: Sequence[Pair]) -> Future[list[bool]]: ...
@@ -81,7 +84,7 @@ class CallType(NamedTuple):
     detail: str = ""  # the outcome of a mark, or the reason for a doubt
 
 
-_UNCLAIMED_SUCCESSES = CallType(Operation.MARK_UNCLAIMED, "done")
+_UNCLAIMED_SUCCESSES = CallType(Operation.MARK_UNCLAIMED, "done")  # the marks of tasks that succeeded without a claim
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,7 +103,8 @@ class _Call:
 class LedgerCalls:
     """Makes the ledger calls for the instructions passed to `add`, and turns the answers into `events`.
 
-    `on_answer()` is called, on any thread, when a claim or a release has been answered.
+    The caller runs a loop: `add` instructions, `send` the calls that are due, collect the `events`, and sleep for
+    `wait_s`. To end that sleep early, `on_answer()` is called, on any thread, when a claim or a release is answered.
 
     Attributes:
         has_mark_waiters: Whether anything may be waiting for marks, such as a client that wants a result, or the
@@ -240,7 +244,10 @@ class LedgerCalls:
             self._on_answer()
 
     def _event(self, call: _Call, answers: Any) -> Event:
-        """Return the event for an answered call. `owns` says for each key whether this node held the claim."""
+        """Return the event for an answered call.
+
+        For a release or a failure, `answers` says for each key whether this node held the claim.
+        """
         keys = call.keys()
         operation = call.call_type.operation
         match operation:
@@ -258,10 +265,10 @@ class LedgerCalls:
                 assert_never(operation)
 
     def _doubted(self, keys: Sequence[int], answers: Sequence[ClaimAnswer]) -> set[int]:
-        """Return the keys whose claim was refused as HELD because they are in doubt.
+        """Return the keys that could not be claimed because they are in doubt.
 
-        The answers do not give that reason, so it is looked up in this node's copy of the ledger. That copy produced
-        the answers, so it cannot be older than they are.
+        The answer for such a key is only HELD, without the reason, so the reason is looked up in this node's copy of
+        the ledger. That copy produced the answers, so it cannot be older than they are.
         """
         held = [key for key, answer in zip(keys, answers, strict=True) if answer.kind is ClaimKind.HELD]
         claims = [claim for claim in map(self._ledger.claim_of, held) if claim is not None]

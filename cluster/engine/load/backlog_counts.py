@@ -1,11 +1,13 @@
-"""The cluster's backlog, summed from what each node reports about its index.
+"""Adds up the nodes' reports of their unfinished tasks to get the backlog of the whole cluster.
 
-The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. A *lane* is a
-class of tasks with similar cost, such as `cpu-short`. A *kind* is a named subset of a handler's tasks. An unfinished
-task is *waiting*, *dispatched*, or *held* because another node has claimed it or an operator must decide on it.
+Each node keeps an in-memory *index* of the unfinished tasks in the Kafka partitions that it owns. It reports one
+`QueueCount` per handler and *kind* (a named subset of a handler's tasks). This module totals the counts by handler, and
+by *lane* (a class of tasks with similar cost, such as `cpu-short`). Small counts that do not fit into a report are
+combined into one count per lane, with an empty handler name.
 
-Reports are about a second old. While a partition changes hands, no node reports it, or its new owner has read only a
-part. The last complete counts then serve as a lower bound, so that tasks neither vanish nor count twice.
+Reports are about a second old, so a partition that moves to another node may be reported twice or not at all. If two
+reports cover the same partition, the older report is ignored. If a partition is missing, the counts from the last time
+that all partitions were reported serve as a lower bound.
 """
 
 from __future__ import annotations
@@ -68,6 +70,9 @@ class LaneBacklog:
 class ClusterBacklog:
     """The backlog of the whole cluster.
 
+    An unfinished task is *waiting* in its queue, *dispatched* to a node to run, or *held*. A held task cannot be
+    dispatched, because it is already running elsewhere or an operator must decide on it.
+
     Attributes:
         counts: The unfinished tasks of each handler and kind.
         lanes: The backlog of each lane. The extra entry `DELAYED` counts the tasks that are not due yet, and `PARKED`
@@ -76,12 +81,12 @@ class ClusterBacklog:
         dispatched: Dispatched tasks by handler.
         run_s: The mean run time of each measured handler.
         missing: Waiting tasks of each handler that no node has.
-        filling: The handlers that use the most memory in an index that is over its size limit. Their submits are
-            refused.
+        filling: The handlers whose submits are refused, because they use the most memory in an index that is over its
+            size limit.
         is_complete: Whether every partition was reported.
-        counted_ms: The wall-clock time of the last count in which every partition was reported, or 0.
-        complete_ms: The last time at which both the partitions and the delayed tasks had been counted. `BacklogCounter`
-            sets it to `counted_ms`, and its caller lowers it if the count of the delayed tasks is older.
+        counted_ms: The wall-clock time at which `is_complete` was last true, or 0.
+        complete_ms: The older of `counted_ms` and the time at which the delayed tasks were last counted. Only the
+            caller of `BacklogCounter.count` knows the latter, so `count` returns `counted_ms` here for it to adjust.
     """
 
     counts: Sequence[QueueCount] = ()
@@ -107,12 +112,20 @@ class BacklogCounter:
     def __init__(self, lane_for: Callable[[str, str], str], is_known: Callable[[str], bool]) -> None:
         self._lane_for, self._is_known = lane_for, is_known
         self._last_complete_counts: dict[tuple[str, str], QueueCount] = {}
-        self._complete_ms = 0
+        self._counted_ms = 0  # when `_last_complete_counts` was stored
 
     def count(
         self, nodes: Sequence[NodeLoad], *, partitions: int, paused: Collection[str], delayed: int, now_ms: int
     ) -> ClusterBacklog:
-        """Return the backlog. `nodes` are ordered newest report first, and `paused` are the paused handlers."""
+        """Return the cluster's backlog.
+
+        Args:
+            nodes: The nodes' reports, newest first.
+            partitions: The number of partitions that the reports should cover.
+            paused: The paused handlers.
+            delayed: The number of tasks that are not due yet.
+            now_ms: The wall-clock time.
+        """
         counts, is_complete = self._merge([node.summary for node in nodes], partitions, now_ms)
         by_lane, work_s = Counter({DELAYED: delayed}), defaultdict[str, float](float)
         tasks, dispatched, missing = Counter[str](), Counter[str](), Counter[str]()
@@ -142,8 +155,8 @@ class BacklogCounter:
             missing=dict(sorted(missing.items())),
             filling={handler for node in nodes for handler in _handlers_filling(node.summary)},
             is_complete=is_complete,
-            counted_ms=self._complete_ms,
-            complete_ms=self._complete_ms,
+            counted_ms=self._counted_ms,
+            complete_ms=self._counted_ms,
         )
 
     def _lane_of(self, count: QueueCount) -> str:
@@ -161,13 +174,13 @@ class BacklogCounter:
                 continue  # a newer report covers one of these partitions, so this one is from a previous owner
             reported.update(summary.partitions)
             for one in summary.counts:
-                # A count without a handler sums up a lane's small queues, which did not fit into the report.
+                # Combined counts have no handler, and are kept apart by lane.
                 handler_kind = one.handler, (one.kind if one.handler else one.lane)
                 counts[handler_kind] = add_counts(counts[handler_kind], one) if handler_kind in counts else one
         is_complete = 0 < partitions <= len(reported)
         if is_complete:
-            self._last_complete_counts, self._complete_ms = counts, now_ms
-        elif now_ms - self._complete_ms < FALLBACK_MS:
+            self._last_complete_counts, self._counted_ms = counts, now_ms
+        elif now_ms - self._counted_ms < FALLBACK_MS:
             for handler_kind, before in self._last_complete_counts.items():
                 counts[handler_kind] = max(counts.get(handler_kind, before), before, key=unfinished)
         return counts.values(), is_complete

@@ -1,10 +1,13 @@
-"""The replicated command that sets a limit, pauses, purges, drains a node or renames a handler.
+"""Parses, encodes and validates an operator's changes, such as setting a limit or pausing a handler.
 
-A command is an entry of the *ledger*, the state that Raft replicates. It applies a `Verb` to a `Subject`, which is a
-`Kind` and usually a name. A *lane* is a class of tasks with similar cost, such as `cpu-short`.
+A `Change` applies a `Verb` to a `Subject`. For example, `set rate:charge 60` has the verb SET, a subject with the kind
+RATE and the name "charge", and the value 60.
 
-Every node keeps a hash of all commands and their results, including the text of a refusal, and these hashes must agree.
-Changing what `read_command` and `check` accept or say therefore needs a new opcode.
+`parse_change` builds a change from an API request, and `command` encodes it for the Raft log. Every node then decodes
+the command with `read_command`, validates it with `check`, and applies it to its table of limits (`limits.py`).
+
+Nodes compare a hash of all commands and their results, including error messages. A version that changes the rules or
+the messages of `read_command` or `check` must therefore use a new opcode.
 """
 
 from __future__ import annotations
@@ -22,24 +25,24 @@ WHO_CHARACTERS_MAX = 200
 
 
 class Verb(enum.StrEnum):
-    """What a change does. A purge drops the tasks that were submitted up to that moment."""
+    """What a change does."""
 
     SET = "set"
     CLEAR = "clear"
     PAUSE = "pause"
     RESUME = "resume"
-    PURGE = "purge"
-    FORGET_PURGE = "forget-purge"
+    PURGE = "purge"  # drop the tasks that were submitted up to now
+    FORGET_PURGE = "forget-purge"  # remove a purge from the table, so that it drops no more tasks
     RENAME = "rename"
     UNRENAME = "unrename"
 
 
 class Kind(enum.StrEnum):
-    """The type of a subject. A limit on a HANDLER or LANE bounds its concurrent tasks on each node."""
+    """The type of a subject. For subjects that can have a limit, the kind also determines what is limited."""
 
-    HANDLER = "handler"
-    LANE = "lane"
-    SOURCE = "source"  # of handlers
+    HANDLER = "handler"  # concurrent tasks of a handler on each node
+    LANE = "lane"  # the same for a lane: a class of tasks with similar cost, such as `cpu-short`
+    SOURCE = "source"  # a set of handlers that are loaded together
     NODE = "node"  # pausing a node drains it
     TOTAL = "total"  # concurrent tasks of a handler on all nodes
     RATE = "rate"  # starts of a handler per minute on all nodes
@@ -52,7 +55,7 @@ class Kind(enum.StrEnum):
 
 UNNAMED = (Kind.WORKERS, Kind.IO_THREADS, Kind.LOOP_TASKS, Kind.MAX_BACKLOG_S)  # settings, whose subjects have no name
 CLUSTER_WIDE = (Kind.TOTAL, Kind.RATE, Kind.TENANT)
-REMOVING = (Verb.CLEAR, Verb.RESUME, Verb.FORGET_PURGE, Verb.UNRENAME)
+REMOVING = (Verb.CLEAR, Verb.RESUME, Verb.FORGET_PURGE, Verb.UNRENAME)  # the verbs that remove an earlier change
 
 _VALUE_MAX = {
     **dict.fromkeys((Kind.HANDLER, Kind.LANE, Kind.TOTAL, Kind.TENANT), 10_000),
@@ -63,14 +66,14 @@ _VALUE_MAX = {
     Kind.MAX_BACKLOG_S: 366 * 86_400,
 }
 _UNITS = {Kind.RATE: " starts per minute", Kind.TOTAL: " concurrent tasks", Kind.TENANT: " concurrent tasks"}
-_KINDS: dict[Verb, tuple[Kind, ...]] = {
+_KINDS_BY_VERB: dict[Verb, tuple[Kind, ...]] = {
     **dict.fromkeys((Verb.SET, Verb.CLEAR), tuple(_VALUE_MAX)),
     **dict.fromkeys((Verb.PAUSE, Verb.RESUME), (Kind.HANDLER, Kind.LANE, Kind.SOURCE, Kind.NODE)),
     **dict.fromkeys((Verb.PURGE, Verb.FORGET_PURGE), (Kind.HANDLER, Kind.LANE)),
     **dict.fromkeys((Verb.RENAME, Verb.UNRENAME), (Kind.HANDLER,)),
 }
 _PUBLIC_VERBS = (Verb.SET, Verb.CLEAR, Verb.PAUSE, Verb.RESUME, Verb.PURGE)
-_PURGE = "purge:"  # users forget a purge with `clear purge:handler:NAME`
+_PURGE_PREFIX = "purge:"  # users forget a purge with `clear purge:handler:NAME`
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,9 +89,10 @@ class Subject:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """One change by an operator. `value` belongs to SET, and `new_name` to RENAME and UNRENAME.
+    """One change by the operator `who`. Only SET has a `value`, and only RENAME and UNRENAME have a `new_name`.
 
-    The ledger's table of limits fills in `number` and `at_ms`, using the wall clock of the node that made the change.
+    `number` and `at_ms` are 0 until the change is applied. They then hold its sequence number, and its time by the wall
+    clock of the node that proposed it.
     """
 
     verb: Verb
@@ -102,7 +106,7 @@ class Change:
     def words(self) -> tuple[str, str]:
         """Return the verb and the subject as views and logs show them."""
         if self.verb is Verb.FORGET_PURGE:
-            return str(Verb.CLEAR), f"{_PURGE}{self.subject}"
+            return str(Verb.CLEAR), f"{_PURGE_PREFIX}{self.subject}"
         if self.verb in (Verb.RENAME, Verb.UNRENAME):
             return str(self.verb), f"{self.subject} => {self.new_name}"
         return str(self.verb), str(self.subject)
@@ -113,22 +117,22 @@ def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change
     if verb not in _PUBLIC_VERBS:
         raise CommandRefused(f"unknown limit action {verb[:20]!r}: use one of {', '.join(_PUBLIC_VERBS)}")
     action = Verb(verb)
-    if action is Verb.CLEAR and subject.startswith(_PURGE):
-        action, subject = Verb.FORGET_PURGE, subject.removeprefix(_PURGE)
+    if action is Verb.CLEAR and subject.startswith(_PURGE_PREFIX):
+        action, subject = Verb.FORGET_PURGE, subject.removeprefix(_PURGE_PREFIX)
     kind, colon, name = subject.partition(":")
-    if kind not in _KINDS[action] or (kind in UNNAMED and colon):
+    if kind not in _KINDS_BY_VERB[action] or (kind in UNNAMED and colon):
         raise _unknown_subject(action, subject)
     return Change(verb=action, subject=Subject(Kind(kind), name), value=value, who=who)
 
 
 def command(change: Change) -> list[Any]:
-    """Return the ledger command for a change. Propose it only once the cluster has finished its upgrade to 0.3."""
+    """Encode a change for the Raft log. Propose it only once the cluster has finished its upgrade to 0.3."""
     subject, who = change.subject, change.who[:WHO_CHARACTERS_MAX]
     return [OPCODE, str(change.verb), str(subject.kind), subject.name, change.value, change.new_name, who]
 
 
 def read_command(fields: list[Any]) -> Change:
-    """Reverse `command`. Raises `CommandRefused`."""
+    """Decode the result of `command`. Raises `CommandRefused`."""
     match fields:
         case [_, str(verb), str(kind), str(name), None | int() as value, str(new_name), str(who)] if (
             verb in tuple(Verb) and kind in tuple(Kind) and len(who) <= WHO_CHARACTERS_MAX
@@ -143,14 +147,15 @@ def read_command(fields: list[Any]) -> Change:
 def check(change: Change, *, is_in_force: bool) -> None:
     """Raise `CommandRefused` if the change is invalid.
 
-    `is_in_force` means that the change replaces or removes an existing one. Its names are then not checked.
+    `is_in_force` says whether the table holds an earlier change that this one would replace or remove. If so, the table
+    has already accepted the subject's name and `new_name`, so they are not checked again.
     """
     verb, kind, name = change.verb, change.subject.kind, change.subject.name
     if (verb is Verb.SET) != (change.value is not None):
         raise CommandRefused(
             "a limit is set to a whole number" if verb is Verb.SET else f"{change.words()[0]} takes no number"
         )
-    if kind not in _KINDS[verb]:
+    if kind not in _KINDS_BY_VERB[verb]:
         raise _unknown_subject(verb, str(change.subject))
     if change.value is not None and not 1 <= change.value <= _VALUE_MAX[kind]:
         raise CommandRefused(f"{change.subject} is {change.value}: use 1 to {_VALUE_MAX[kind]}{_UNITS.get(kind, '')}")
@@ -165,6 +170,6 @@ def check(change: Change, *, is_in_force: bool) -> None:
 
 
 def _unknown_subject(verb: Verb, subject: str) -> CommandRefused:
-    *forms, last = (str(Subject(kind, "NAME")) for kind in _KINDS[verb])
+    *forms, last = (str(Subject(kind, "NAME")) for kind in _KINDS_BY_VERB[verb])
     expected = f"{', '.join(forms)} or {last}" if forms else last
     return CommandRefused(f"nothing is named {subject[:50]!r}: use {expected}")
