@@ -1,14 +1,15 @@
 """Lends this node's waiting tasks to nodes with free workers. `borrower.py` is the other side.
 
 A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*, sorted into *queues* by handler,
-priority, tenant and so on. It sends `Offers` that say which queues have waiting tasks. A borrower sends an `Ask`, and
-this node answers with a `Loan`, a batch of tasks. The borrower then reports with `Holding` (still working) and `Settle`
-(finished, or returned unfinished). Any message may be lost.
+priority, tenant and so on. Lending takes these messages, any of which may be lost:
 
-The *ledger*, the state that Raft replicates, keeps a lent task from running twice. A borrower first *claims* the task's
-*key* (its ID) there, which gives it the sole right to run the task, and *marks* the key as executed afterwards. So this
-node may take a loan back whenever the borrower falls silent: the tasks must be claimed again, and the ledger decides
-who runs them.
+1. This node sends `Offers`, which say which queues have waiting tasks.
+2. A borrower sends an `Ask`, and this node answers with a `Loan`, a batch of tasks.
+3. The borrower reports with `Holding` (still working) and `Settle` (finished, or returned unfinished).
+
+If a borrower falls silent, this node takes the loan back. That is safe because of the *ledger*, the state that Raft
+replicates. Before any node runs a task that was lent, it must claim the task's key (its ID) there, and only one node
+gets the claim. Afterward, that node marks the key as executed.
 """
 
 from __future__ import annotations
@@ -34,11 +35,11 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import UNREADABLE, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
-OFFER_INTERVAL_S = 0.005  # a task that this node can run is offered only after it has waited for one interval
+OFFER_INTERVAL_S = 0.005  # the least time between two examinations of the queues for tasks to offer
 OFFER_INTERVAL_S_PER_QUEUE = 0.0001  # added to the interval for each queue that has waiting tasks
 OFFERS_PER_HANDLER = 16  # queues offered per handler and priority; further ones take turns
 OFFERS_BYTES_MAX = 32 << 10
-LOAN_TASKS_MAX = 500
+LOAN_TASKS_MAX = 500  # per loan; the caller of `lend` applies this limit and the next
 LOAN_BYTES = 64 << 10  # the approximate size limit of one loan
 INLINE_BYTES_MAX = 96 << 10  # a larger loan would delay Raft's messages, so the borrower reads it from Kafka
 
@@ -51,7 +52,7 @@ class _OpenLoan:
         origin: The queue and partition of its records.
         keys: By offset, the keys of the tasks that the borrower still has.
         confirmed_s: When the borrower last reported on the loan.
-        finished: By offset, the keys that the borrower has finished, until `Lender.settle` completes their records.
+        finished: By offset, the keys that the borrower has finished, until they are removed from the index.
     """
 
     origin: RecordOrigin
@@ -63,7 +64,8 @@ class _OpenLoan:
 class Lender:
     """Offers this node's waiting tasks, and tracks each loan until its tasks are finished or taken back.
 
-    `receive` only notes which tasks a borrower has finished. `settle` later removes them from the index.
+    Tasks finish in two steps. `receive` notes those that a `Settle` message reports as finished. The periodic `settle`
+    method later removes them from the index.
 
     Attributes:
         keys: For each key that is currently lent, the number of its records in open loans.
@@ -86,7 +88,7 @@ class Lender:
 
     @property
     def is_settling(self) -> bool:
-        """Whether finished tasks are waiting for `settle` to complete them."""
+        """Whether finished tasks are waiting for `settle` to remove them from the index."""
         return any(open_loan.finished for open_loan in self._loans.values())
 
     def has_lent(self, peer: str, number: int) -> bool:
@@ -103,15 +105,16 @@ class Lender:
             self._previously_waiting, self._has_unoffered = (), False
             return []
         if now < self._next_offer_s:
-            # It is too early. If a new handler or kind has tasks, ask for another call through `next_offer_s`.
+            # It is too early to examine the queues. The index also counts waiting tasks by (handler, kind), so use that
+            # to see whether any are not on offer. If so, `next_offer_s` asks for another call.
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
         peers, is_repeat_due = self._node.peers(), now >= self._next_repeat_s
         waiting = self._queues_to_offer(rotate=is_repeat_due) if peers else {}
         offers = {
-            queue: tasks
-            for queue, tasks in waiting.items()
+            queue: task_count
+            for queue, task_count in waiting.items()
             if queue in self._previously_waiting or not self._node.can_run(queue)
         }
         self._previously_waiting = waiting
@@ -130,8 +133,9 @@ class Lender:
         if records is None or not keys:
             self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
             return Send(peer, encode_message(Loan(ask.number, remaining=0)))
+        origin = records.origin
         # Move the queue behind the others of its handler and priority, so that those are offered first.
-        origin, group = records.origin, self._index.queues[ask.queue.handler, ask.queue.priority]
+        group = self._index.queues[ask.queue.handler, ask.queue.priority]
         group[ask.queue] = group.pop(ask.queue)
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self.keys.update(keys)
@@ -155,15 +159,13 @@ class Lender:
             open_loan.finished |= {
                 offset: open_loan.keys.pop(offset) for offset in message.finished if offset in open_loan.keys
             }
-            self._take_back(
-                open_loan,
-                {offset: open_loan.keys.pop(offset) for offset in message.returned if offset in open_loan.keys},
-            )
+            returned = {offset: open_loan.keys.pop(offset) for offset in message.returned if offset in open_loan.keys}
+            self._take_back(open_loan, returned)
 
     def settle(self, now: float) -> None:
         """Remove finished tasks from the index, and take back the loans of silent borrowers.
 
-        A finished task stays lent until this node's replica of the ledger shows its claim or its mark. Otherwise
+        A finished task stays lent until this node's replica of the ledger shows it as claimed or executed. Otherwise
         another record with the same key could start here without a claim.
         """
         if now < self._next_settle_s:
@@ -187,7 +189,7 @@ class Lender:
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 
     def _take_back(self, open_loan: _OpenLoan, keys: dict[int, int]) -> None:
-        """Let lent tasks (`keys` by offset) wait here again. They need a claim, as they may have been started."""
+        """Put lent tasks (`keys`, by offset) back in their queue. They need a claim, as they may have been started."""
         self._index.give_back(open_loan.origin, list(keys), must_claim=True)
         self._uncount(list(keys.values()))
 
@@ -208,11 +210,12 @@ class Lender:
         groups, bytes_left = self._index.queues, OFFERS_BYTES_MAX
         for handler_and_priority, group in list(groups.items()):
             for queue in list(islice(group, OFFERS_PER_HANDLER)):
-                tasks = 0 if queue == UNREADABLE or self._node.is_paused(queue) else self._index.waiting_in(queue)
-                if tasks:
-                    found[queue] = tasks
+                is_excluded = queue == UNREADABLE or self._node.is_paused(queue)
+                task_count = 0 if is_excluded else self._index.waiting_in(queue)
+                if task_count:
+                    found[queue] = task_count
                     bytes_left -= len(header_of(queue)) + 5  # its approximate size in the message
-                if rotate or not tasks:
+                if rotate or not task_count:
                     group[queue] = group.pop(queue)  # move it to the back
             if rotate:
                 groups[handler_and_priority] = groups.pop(handler_and_priority)
@@ -222,6 +225,6 @@ class Lender:
 
 
 def unrecorded(ledger: Ledger, keys: Sequence[int]) -> set[int]:
-    """Return the keys of which the local replica shows neither a claim nor a mark."""
+    """Return the keys that this node's replica of the ledger shows as neither claimed nor executed."""
     claimed = {claim.key for claim in ledger.claims_among(keys)}
     return {key for key, is_executed in zip(keys, ledger.executed(keys), strict=True) if not is_executed} - claimed

@@ -1,12 +1,11 @@
-"""Stores a node's claimed tasks by key, together with the state of the node that affects all of them.
+"""Stores the tasks that a node runs under a claim, and the node-wide state that affects all of them.
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome.
+A *claim* is the exclusive right to run a task. The node requests it from the *ledger*, the state that Raft replicates,
+under the task's key (its integer ID). It then runs the task, and records the outcome in the ledger.
 
-Nearly all tasks are *undisturbed*: the first claim is granted, the run succeeds, and the mark is accepted. For such a
-task, only its Kafka record and its `State` are stored, because its attempt is always 1 and its session is the current
-one. As soon as anything else happens to the task, `get` permanently converts it to a full `ClaimedTask` object.
+Nearly all tasks are *undisturbed*: each of those steps succeeds the first time. For such a task, `batches.py` stores
+only the Kafka record and the current step, a `State`. As soon as anything else happens to the task, `get` permanently
+converts it to a full `ClaimedTask` object.
 """
 
 from __future__ import annotations
@@ -18,28 +17,31 @@ from quorate.cluster.engine.life.isolation import Isolation
 from quorate.cluster.engine.life.timers import Timers
 from quorate.consensus import Outcome
 
-# States that a task can be in only after a claim was granted. RUNNING is not one: a run may start without a claim.
+# These states imply that a claim was granted. RUNNING does not, because a run may start before its claim.
 UNDER_A_CLAIM = (State.CHECKING, State.SETTLING, State.FAILING, State.RELEASING, State.DOUBTING)
 BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a handler runs or is about to
 
 
 class TaskStore:
-    """The claimed tasks of one node. The store has no size limit, because the node limits how many it dispatches."""
+    """The tasks of one node that have or await a claim, by key.
+
+    Every task is in `records`, and in either `undisturbed` or `tasks`. The store has no size limit, because the node
+    limits how many tasks it dispatches.
+    """
 
     def __init__(self) -> None:
-        self.records: dict[int, Record] = {}  # for all tasks, undisturbed or not
+        self.records: dict[int, Record] = {}
         self.undisturbed: dict[int, State] = {}
-        self.tasks: dict[int, ClaimedTask] = {}  # all others
+        self.tasks: dict[int, ClaimedTask] = {}
         self.now = 0.0  # the time of the event that is being handled
-        self.session = 0
-        # If the cluster once lost its ledger, the keys below this one date from before, and their claims are unknown.
-        self.lost_below = 0
+        self.session = 0  # the number of this node's leased membership in the ledger, which owns its claims
+        self.lost_below = 0  # smaller keys were issued by a ledger that was lost, so their claims are unknown
         self.is_leased = True  # whether the session's lease is held
         self.is_stopping = False
         self.cancelling: Container[int] = frozenset()  # the keys that are being cancelled
         self.timers = Timers()
         self.isolation = Isolation()  # the tasks that are suspected of killing their node
-        self.is_fast_path_busy = False  # whether tasks that need no claim are in flight
+        self.is_fast_path_busy = False  # whether tasks that need no claim, and so bypass this store, are in flight
         self.held_bytes = 0  # the total size of the records
 
     def get(self, key: int) -> ClaimedTask | None:
@@ -47,8 +49,10 @@ class TaskStore:
         task = self.tasks.get(key)
         if task is None and (state := self.undisturbed.get(key)) is not None:
             task = ClaimedTask(record=self.records[key], state=state)
-            if state is not State.CLAIMING:  # its first claim was granted, so fill in the values that were implied
-                task.attempt, task.claims, task.session, task.outcome = 1, 1, self.session, Outcome.DONE
+            if state is not State.CLAIMING:  # its first claim was granted, and nothing has failed since
+                task.attempt = task.claims = 1
+                task.session = self.session
+                task.outcome = Outcome.DONE
             self.tasks[key] = task  # add before deleting, because other threads read the task's state
             del self.undisturbed[key]
         return task
@@ -91,8 +95,7 @@ class TaskStore:
             assert task.key == key
             assert task.record is self.records[key]
             assert all(each.task.key == key and each is not task.record for each in task.duplicates)
-            # CLAIMING is the wait for a claim before a run. `is_claiming` means that the run started without a claim,
-            # and that one is being requested while it runs.
+            # A claim is requested either before the run (state CLAIMING) or during it (flag `is_claiming`).
             if task.state is State.CLAIMING:
                 assert not task.is_claiming
             if task.state in UNDER_A_CLAIM:

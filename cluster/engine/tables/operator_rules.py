@@ -1,9 +1,10 @@
 """The operators' settings that decide whether a task may run: pauses, purges, renames and tenant limits.
 
-The value is replaced as a whole when the limits change, so a reader always sees one consistent state.
-
 A *purge* drops the tasks of a handler or lane that were submitted up to a given time. A *lane* is a class of tasks with
 similar cost, such as `cpu-short`.
+
+`OperatorRules` is an immutable snapshot of these settings, which are stored in `LimitsState`. Every change produces a
+new snapshot, so a reader always sees one consistent state.
 """
 
 from __future__ import annotations
@@ -49,15 +50,19 @@ class OperatorRules:
         )
 
     def new_name(self, handler: str, is_known: Callable[[str], bool]) -> Rename | None:
-        """Return the rename under which the tasks of a handler that no node has are run, if any."""
+        """Return the rename that applies to the handler's tasks, or None.
+
+        A rename applies only if no node has the old handler and some node has the new one. `is_known(name)` returns
+        whether any node has a handler with that name.
+        """
         return new_name(self.renames, handler, is_known) if self.renames else None
 
     def is_plain(self, handler: str) -> bool:
-        """Return whether no purge can apply to the handler's tasks."""
+        """Return whether the handler's tasks can skip `is_purged`, because neither it nor any lane is purged."""
         return not self.purged_lanes and handler not in self.purged_handlers
 
     def is_purged(self, handler: str, lane: str, submitted_ms: int) -> bool:
-        """Return whether a task is to be dropped. `lane` is the one in its record."""
+        """Return whether a purge drops the task. `lane` is the lane stored in the task's Kafka record."""
         return submitted_ms <= max(self.purged_handlers.get(handler, -1), self.purged_lanes.get(lane, -1))
 
 

@@ -39,9 +39,10 @@ class TopicOwner:
             return owner_of((record.offset, record.value) for record in topic.records("", {PARTITION: 0}))
 
     def is_in_use(self, within_s: float) -> bool:
-        """Return whether a node is still running on the topics after `within_s`. A killed one counts for six seconds.
+        """Return whether a node is still running on the topics after waiting up to `within_s` for it to stop.
 
-        Nodes of versions 0.1 and 0.2 have no heartbeat, but are members of consumer groups.
+        A killed node appears to be running for another six seconds. Nodes of versions 0.1 and 0.2 have no heartbeat,
+        so they are detected as members of consumer groups.
         """
         deadline = time.monotonic() + within_s
         if has_heartbeat(self._kafka, self._prefix, within_s):

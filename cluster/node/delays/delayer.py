@@ -1,23 +1,23 @@
 """The thread that reads this node's partitions of the delay tiers, and passes tasks on when they are due.
 
-A *delay tier* is a Kafka topic in which every record waits equally long. When a record's wait ends, `DelayFlow` decides
-what happens to it, and this thread carries that out. Usually the record *moves* to a shorter tier or to the task topic.
+A *delay tier* is a Kafka topic in which every record waits equally long. The thread sleeps in the consumer's `poll`
+until a record arrives or a wait ends by this node's wall clock. `DelayFlow` decides what then happens to the record,
+and this thread carries that out. Usually the record moves to a shorter tier or to the task topic.
 
 To save that round trip through Kafka, a short task that is due is instead *offered* to the *sink*, the thread that
-starts this node's tasks. The sink later reports the task as complete, or gives it back to be moved. Until then, the
-tier's offset cannot be committed past the task. So if it runs for too long, the offer is *revoked*: the sink *claims*
-the running task, and its record moves to the task topic. A claim is an entry in the *ledger*, the state that Raft
-replicates, that keeps other nodes from starting the task.
+starts this node's tasks. The tier's offset cannot be committed past the task until the offer ends in one of three ways:
 
-The thread sleeps in the consumer's `poll` until a record arrives or the next task is due by this node's wall clock.
+- The sink reports that the task is complete.
+- The sink gives the task back, and its record moves to the task topic.
+- The task runs too long, and this thread revokes the offer. The sink then claims the task through Raft, so that no
+  other node starts it, and its record moves to the task topic.
 
-Partitions are assigned through the ledger, and not by Kafka's consumer groups. A *grant* for number N gives this node
-partition N of every tier. Its `epoch` increases with each new owner, and `is_clean` says whether the previous owner
-handed over gracefully. When a grant is marked as leaving, the thread performs a *handover* to the next owner:
+Partitions are assigned through Raft, and not by Kafka's consumer groups. A *grant* for number N gives this node
+partition N of every tier. When a grant is marked as leaving, the thread hands these partitions to the next owner:
 
-1. It stops passing on the partition's tasks.
+1. It stops passing on their tasks.
 2. It revokes the offers of the tasks that are still running.
-3. It commits the offsets and reports the grant as *released*. The next owner reads the remaining records.
+3. It commits the offsets and reports the grant as released. The next owner reads the remaining records.
 """
 
 from __future__ import annotations
@@ -101,10 +101,10 @@ class Delayer:
         kafka: How to reach the brokers.
         prefix: The cluster's topic prefix.
         producer: A producer with `acks=all`.
-        ledger: The ledger, of which only the local replica is read.
+        ledger: The state that Raft replicates, with the tasks' claims and outcomes. Only the local replica is read.
         sink: Receives short tasks that are due.
         name: The Kafka client ID.
-        lane_for: Returns the lane (cost class, such as "cpu-short") of a handler and kind (a subset of its tasks).
+        lane_for: Returns a task's lane (cost class, such as "cpu-short"), given its `handler` and `kind` fields.
         flushes: Delays a commit until the ledger has the outcomes of the committed tasks on disk.
         failed: Called if the thread dies.
         wall_s: The clock by which tasks are due.
@@ -140,7 +140,9 @@ class Delayer:
         self._clock = ClockWatch(wall_s(), time.monotonic())
         # Writes the moved records, and sends each again until Kafka acknowledges it or it is no longer wanted.
         self._moves: ReliableStore[Move] = ReliableStore(
-            producer, lambda: None, lambda move, index: self._delay_flow.is_wanted(move.records[index])
+            producer,
+            on_answer=lambda: None,  # `_step` polls for the answers
+            is_wanted=lambda move, index: self._delay_flow.is_wanted(move.records[index]),
         )
         # Other threads queue the sink's reports here, and this thread runs them. The number of offers bounds its size.
         self._callbacks: deque[Callable[[], None]] = deque()
@@ -148,7 +150,7 @@ class Delayer:
         self._new_grants: Mapping[int, Grant] = {}
         self._grants: Mapping[int, Grant] = {}
         self._handover_deadlines: dict[int, float] = {}  # the deadline of each handover, by partition number
-        self._released: set[tuple[int, int]] = set()  # number and epoch of each finished handover
+        self._released: set[tuple[int, int]] = set()  # partition number and epoch of each finished handover
         self._partitions: dict[PartitionId, TierPartition] = {}  # the current assignment of each owned partition
         self._assignment_count = 0
         self._pending_commit: _PendingCommit | None = None
@@ -176,7 +178,7 @@ class Delayer:
         self._new_grants = dict(grants)
 
     def has_released(self, number: int, epoch: int) -> bool:
-        """Return whether the handover of this grant is complete."""
+        """Return whether a grant has been handed over. `epoch` tells successive grants of a partition number apart."""
         return (number, epoch) in self._released
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
@@ -211,7 +213,8 @@ class Delayer:
             if number not in grants or grants[number].epoch != old.epoch:
                 self._drop_partitions(number)
                 self._released.discard((number, old.epoch))
-        self._grants, gained = grants, []
+        self._grants = grants
+        gained: list[PartitionId] = []
         for number, grant in grants.items():
             if not grant.is_leaving:
                 partitions = [(topic, number) for topic, count in self._consumer.counts.items() if number < count]
@@ -220,6 +223,7 @@ class Delayer:
                 self._handover_deadlines[number] = time.monotonic() + HANDOVER_COMMIT_TIMEOUT_S
                 self._delay_flow.leave(number)
         for topic, number in gained:
+            # `is_clean` says whether the previous owner handed the partition over gracefully.
             assigned = self._new_assignment((topic, number))
             self._delay_flow.assigned(
                 assigned, self._tier_delays[topic], self._now_ms(), is_clean=grants[number].is_clean
@@ -234,13 +238,13 @@ class Delayer:
         return assigned
 
     def _drop_partitions(self, number: int) -> None:
-        """Stop reading this partition number of every tier, and revoke the tasks that were offered from it."""
+        """Stop reading this partition number of every tier, and revoke the offers of its tasks."""
         self._handover_deadlines.pop(number, None)
         if partitions := [each for each in self._partitions if each[1] == number]:
             self._consumer.unassign(partitions)
-        for each in partitions:
-            self._truncation.forget(each)
-            self._delay_flow.revoked(self._partitions.pop(each))
+        for partition in partitions:
+            self._truncation.forget(partition)
+            self._delay_flow.revoked(self._partitions.pop(partition))  # forgets the partition's waiting tasks
         for origin in self._offered.drop(number):
             self._sink.revoked(origin)
 
@@ -311,10 +315,9 @@ class Delayer:
                 case RunHere():
                     self._offer(instruction)
                 case Pause(tier_partition=assigned):
-                    # The first two fields are the topic and the partition number.
-                    self._consumer.pause(assigned[:2])
+                    self._consumer.pause((assigned.topic, assigned.partition))
                 case Resume(tier_partition=assigned, offset=offset):
-                    self._consumer.resume(assigned[:2], offset)
+                    self._consumer.resume((assigned.topic, assigned.partition), offset)
 
     def _offer(self, run: RunHere) -> None:
         """Offer due tasks to the sink, in one batch per partition."""
@@ -362,7 +365,8 @@ class Delayer:
             self._pending_commit = _PendingCommit(offsets, self._flushes.ticket())
         if self._pending_commit is not None and self._flushes.is_over(self._pending_commit.flush_ticket):
             for assigned, offset in self._pending_commit.offsets:
-                if self._partitions.get(partition := assigned[:2]) == assigned:
+                partition = (assigned.topic, assigned.partition)
+                if self._partitions.get(partition) == assigned:  # otherwise the offset is from an earlier assignment
                     self._delay_flow.committed(assigned, offset)
                     self._to_delete[partition] = offset
                     self._consumer.store(partition, offset, self._truncation.epoch_before(partition, offset))
@@ -389,7 +393,8 @@ class Delayer:
     def _queue_of(self, delayed: Delayed) -> QueueId:
         """Return the queue that a task joins when it is due."""
         envelope = decode_envelope(delayed.value)
-        return queue_of(envelope, delayed.queue, self._lane_for(envelope.handler, envelope.kind))
+        priority = delayed.queue
+        return queue_of(envelope, priority, self._lane_for(envelope.handler, envelope.kind))
 
     def _offer_capacity(self, queue: QueueId, wanted: int) -> int:
         """Return how many of `wanted` tasks may be offered to the sink.

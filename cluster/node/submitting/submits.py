@@ -1,21 +1,18 @@
 """Accepts new tasks: each is either refused with a reason, or gets a key (its integer ID) and is stored in Kafka.
 
-`submit` takes these steps. A method that checks a task refuses it by returning a `Submitted` with an error.
+`submit` takes these steps:
 
-1. Validate each task, and refuse it if the backlog is too large (*admission*). Most calls have only one combination of
-   handler, kind and options, so this is done once per combination. The result is a `_Route`.
-2. Give each task a key, unless the client has reserved one. Keys come from the *ledger*, the state that Raft replicates
-   (`KeyService`). Its *high-water mark* is the lowest key that was never issued.
+1. Validate the tasks, and refuse them if the backlog is too large. Similar tasks share this work and its result, a
+   `_Route`. A refusal is not raised: it is a `Submitted` result with an error.
+2. Give each task a key, unless the client has reserved one. Keys come from the *ledger*, the state that Raft
+   replicates.
 3. Encode the record: a *header* that names the task's queue, followed by an *envelope* with the task itself.
-4. Write the record to the task topic (the *task log*) or, if the task is delayed, to one of the topics for delayed
-   tasks (*delay tiers*).
+4. Write the record to the task topic or, if the task is delayed, to a delay topic.
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
-and `order_key`, which makes the tasks that share it run one at a time. The ledger *binds* a `unique` value to the key
-of the first task that has it, so `was_bound` in a result means that the submit was a duplicate.
+and `order_key`, which makes the tasks that share it run one at a time.
 
-A *lane* is a class of tasks with similar cost, such as `cpu-short`. Versions 0.1 and 0.2 have separate topics for each
-lane, so during an upgrade from them, records are written to those topics and have no header.
+During an upgrade from version 0.1 or 0.2, records are written without a header to the topics of those versions.
 """
 
 from __future__ import annotations
@@ -71,21 +68,18 @@ from quorate.executor.encoding.payload import CallShape, call_shape
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
-_handler_and_module = attrgetter("handler", "module")
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
+
+_handler_and_module = attrgetter("handler", "module")
 
 
 class _Route(NamedTuple):
-    """Where and how the tasks with one combination of handler, kind and options are stored.
-
-    `header` is the record header for tasks without a tenant, expiry or order key; `_record` builds the others. It is
-    empty during an upgrade from version 0.1 or 0.2. `options` are the envelope options for the tasks' guarantee.
-    """
+    """Where and how similar tasks are stored. `Submits._routes` decides which tasks are similar."""
 
     topic: str
-    header: bytes
+    header: bytes  # for tasks without a tenant, expiry or order key; empty during an upgrade from version 0.1 or 0.2
     queue: QueueId
-    options: Mapping[str, str]
+    options: Mapping[str, str]  # the envelope options that express the tasks' delivery guarantee
 
 
 class Submits:
@@ -99,10 +93,12 @@ class Submits:
         durable_producer: A producer that waits for all replicas.
         handlers: This node's handlers, by name.
         guarantee: The cluster's default guarantee.
-        lane_for: Returns the current lane of a handler and kind.
+        lane_for: Returns the lane (cost class, such as "cpu-short") for a handler and a task's `kind`, which is a
+            category of the handler's work whose cost is measured separately.
+        max_backlog_s: Returns the backlog, in seconds of work, above which tasks are refused.
         directory: Returns the handlers of the other nodes.
         rules: Returns the operators' current rules, such as renames.
-        writes_task_log: Returns whether the cluster has switched to the task topic.
+        writes_task_log: Returns whether the cluster has switched from the topics of older versions to the task topic.
         may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
         absent: Returns the handlers that this node's remote workers had before its restart. Their tasks are accepted.
     """
@@ -127,12 +123,14 @@ class Submits:
     ) -> None:
         self._prefix, self._ledger = prefix, ledger
         self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
-        self._blocks, self._may_issue_keys, self._absent_handlers = KeyBlocks(ledger), may_issue_keys, absent
+        self._blocks = KeyBlocks(ledger)
+        self._may_issue_keys, self._absent_handlers = may_issue_keys, absent
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
+        self._writes_task_log = writes_task_log
         self._lock = threading.Lock()
-        self._admission, self._writes_task_log = Admission(), writes_task_log
-        # Submits with a `unique` value that was new, that was a duplicate, and whose record had to be stored again.
+        self._admission = Admission()  # refuses tasks while the backlog is too large
+        # Submits whose `unique` value was new ("bound") or a duplicate ("met"), or whose record was stored again.
         self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
         self._stored_counts: Counter[str] = Counter()
 
@@ -162,8 +160,8 @@ class Submits:
         # One entry per task: its refusal, or None until it has a result.
         answers = [self._refusal(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
-        new_keys = iter(self._issue_keys(keys_needed, max(0.0, deadline - time.monotonic())))
-        now = time.time() * 1000
+        new_keys = iter(self.issue_keys(keys_needed, max(0.0, deadline - time.monotonic())))
+        now_ms = time.time() * 1000
         # Most tasks are written directly: `records` has their topic, key and value, and `indexes` their positions in
         # `tasks`. Those with `unique` or `order_key` are collected in `ledger_tasks` instead, by position.
         records: list[tuple[str, bytes, bytes]] = []
@@ -180,7 +178,7 @@ class Submits:
                 answers[index] = predecessor_refusal(key)
                 continue
             try:
-                topic, value, due_ms = self._record(task, route, now)
+                topic, value, due_ms = self._encode(task, route, now_ms)
             except RecordError as error:
                 answers[index] = Submitted(key=key, error=str(error), code="too-large")
                 failed_orders.add(task.order_key)
@@ -204,7 +202,7 @@ class Submits:
         if ledger_tasks:
             self._store_via_ledger(ledger_tasks, answers, max(0.1, deadline - time.monotonic()))
         answered = [answer for answer in answers if answer is not None]
-        self._count(tasks, answered)
+        self._count_stored(tasks, answered)
         return self._with_warnings(tasks, answered)
 
     def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
@@ -226,7 +224,8 @@ class Submits:
         local = self._handlers.get(handler)
         return {*self._directory().modules.get(handler, ()), *([] if local is None else [local.module])}
 
-    def _count(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
+    def _count_stored(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
+        """Count the tasks that were neither refused nor duplicates (`was_bound`)."""
         with self._lock:
             for task, answer in zip(tasks, answers, strict=True):
                 if answer.error is None and not answer.was_bound:
@@ -270,29 +269,42 @@ class Submits:
             return refusal
         assert isinstance(route, _Route), "else it was refused"
         try:
-            topic, record, _ = self._record(task, route, time.time() * 1000)
+            topic, record, _ = self._encode(task, route, time.time() * 1000)
             return topic, record
         except RecordError as error:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
     def issue_keys(self, count: int, timeout_s: float) -> list[int]:
         """Return `count` new keys from the blocks that this node reserves for itself. Raises `Unavailable`."""
-        return self._issue_keys(count, timeout_s)
+        if count == 0:
+            return []
+        deadline = time.monotonic() + timeout_s
+        if not self._may_issue_keys(timeout_s):
+            raise Unavailable(
+                "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
+            )
+        try:
+            return self._blocks.issue_keys(count, timeout_s=max(0.0, deadline - time.monotonic()))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
 
-    def _record(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
+    def _encode(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
         """Encode a task, and return its topic, its record and its due time. Raises `RecordError`.
 
         Times are in Unix milliseconds. A task that is not delayed is due at `now`.
         """
         due_ms, expires_ms = times_of(task, now)
         header = route.header
-        # The tenant is normally in the header. A delayed record has no header, so its tenant goes in the envelope.
-        # During an upgrade no record has a header, and the tenant is stored only if the handler has a per-tenant limit.
         is_upgrading = not header
-        tenant_in_envelope = (task.handler in self._rules().tenants) if is_upgrading else (due_ms is not None)
+        is_delayed = due_ms is not None
+        # The tenant normally goes in the header. It goes in the envelope in the two cases that have no header:
+        # - during an upgrade, but only if the handler has a per-tenant limit;
+        # - otherwise, if the task is delayed.
+        tenant_in_envelope = (task.handler in self._rules().tenants) if is_upgrading else is_delayed
         value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=tenant_in_envelope)
         if due_ms is None:
             if header and (task.tenant or expires_ms or task.order_key):
+                # These options put the task in a different queue, so it needs its own header.
                 handler, kind, priority, lane = route.queue[:4]
                 tenant, expires, ordered = tenant_digest(task.tenant), bool(expires_ms), bool(task.order_key)
                 header = header_of(QueueId(handler, kind, priority, lane, tenant, expires, ordered=ordered))
@@ -319,7 +331,7 @@ class Submits:
         unique_results = [
             result
             for request, result in zip(records.values(), stored, strict=True)
-            if request.value and result.error is None
+            if request.value and result.error is None  # `value` is the task's `unique` value
         ]
         with self._lock:
             self.counters["unique_bound"] += sum(not result.was_bound for result in unique_results)
@@ -355,10 +367,10 @@ class Submits:
         unsure: tuple[str, ...],
         count: int,
     ) -> _Route | Submitted:
-        """Validate and admit `count` tasks of one combination.
+        """Return the route for `count` similar tasks, or a refusal if they are invalid or the backlog is too large.
 
-        `call` is the shape of their arguments, and `unsure` lists keyword arguments that look like misspelled options,
-        which are refused unless the handler has parameters with those names.
+        `call` has the number of their positional arguments and the names of their keyword arguments. `unsure` lists
+        the keywords that look like misspelled options. These are refused unless the handler has such parameters.
         """
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:
@@ -425,7 +437,8 @@ class Submits:
     def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
         """Return whether this node's replica of the ledger may be too old to validate the keys that the client chose.
 
-        If a key looks as if it was never issued, the replica first tries to catch up with the leader (a barrier).
+        Keys from `high_water()` upward have not been issued, as far as the replica knows. If a task has such a key, the
+        replica first tries to catch up with the leader (`barrier`).
         """
         if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._ledger.high_water():
             return False
@@ -434,19 +447,6 @@ class Submits:
         except (ConsensusError, TimeoutError):
             return True
         return False
-
-    def _issue_keys(self, count: int, timeout_s: float) -> list[int]:
-        if count == 0:
-            return []
-        deadline = time.monotonic() + timeout_s
-        if not self._may_issue_keys(timeout_s):
-            raise Unavailable(
-                "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
-            )
-        try:
-            return self._blocks.issue_keys(count, timeout_s=max(0.0, deadline - time.monotonic()))
-        except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
 
     def _await_key_permission(self, timeout_s: float) -> float:
         """Wait until keys may be issued, and return the remaining time. Raises `TimeoutError`."""

@@ -9,11 +9,6 @@ If a starting node finds another identity in the owner record, `engine/members/t
 - Two clusters were given the same topic prefix. The node exits.
 - This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
   and only then writes a new owner record, so an interrupted takeover starts again.
-
-The ledger has no field for the identity, so this module stores it in a *binding*. Bindings normally deduplicate
-submits: `bind` ties a string to a *key* (a task's integer ID) until an expiry time, and `confirm` completes the
-binding. The first `bind` of a string wins, so all nodes agree. The identity is the expiry time that is bound to the
-string `IDENTITY`: a random number so large that the binding never expires. In the code, `cluster` is an identity.
 """
 
 from __future__ import annotations
@@ -42,8 +37,12 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.system.loopback import is_loopback
 
+# The ledger has no fields for the next two values, so they are stored in its table of idempotency keys. An entry there,
+# a *binding*, maps a string to a task ID (`key`) and an expiry time (`until_ms`). These two bindings never expire.
+#
+# The cluster's identity is the `until_ms` of this binding: a random time in the very distant future.
 IDENTITY = "cluster:identity"
-# After a takeover, this string is bound to the highest key of the lost ledger. Nodes of version 0.2 read it there.
+# After a takeover, the `key` of this binding is the lost ledger's highest task ID. Nodes of version 0.2 read it here.
 LOST = "cluster:lost ledger"
 LEDGER_IDENTITY_VALUES = (IDENTITY, LOST)
 IDENTITY_BITS = 61
@@ -63,7 +62,7 @@ def host_if_loopback(addresses: Collection[str]) -> str:
 
 
 def has_issued_keys(high_water: int) -> bool:
-    """Return whether a ledger has issued keys for tasks, given `high_water`, the lowest key that it never issued.
+    """Return whether a ledger has issued keys (IDs) for tasks. `high_water` is the lowest key that it never issued.
 
     Storing the identity uses up a few keys, but fewer than the smallest block that is reserved for tasks.
     """
@@ -79,11 +78,11 @@ class TopicOwnership:
     Args:
         on_owned: Called first, once the topics are known to be this cluster's. A restarted node already has the
             identity on disk, so it gets this far without a quorum.
-        on_caught_up: Called second, when the local ledger has caught up and the node may read tasks. Keys below its
-            argument were issued by a ledger that was lost.
+        on_caught_up: Called second, when the local ledger has caught up and the node may read tasks. Task IDs below
+            its argument were issued by a ledger that was lost.
 
     Attributes:
-        is_confirmed: Set last, after both callbacks have returned. The node may then issue new keys.
+        is_confirmed: Set last, after both callbacks have returned. The node may then issue new task IDs.
         is_rebuilding: Whether a takeover is rebuilding the ledger.
         loss: What was lost in the last takeover, if there was one.
         kafka_client: The heartbeat's Kafka client, which other threads may use for short requests.
@@ -141,9 +140,8 @@ class TopicOwnership:
     def await_takeover(self, timeout_s: float) -> None:
         """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
 
-        Call this before adding a voter. A cluster that has lost its ledger is recognized, and allowed to take over, by
-        the fact that all its voters are listed in the old owner record. A new voter is not listed there, so adding it
-        too early would prevent the takeover.
+        Call this before adding a voter. A cluster may take over automatically only if the old owner record lists all of
+        its voters, so adding a voter too early would prevent the takeover.
 
         If the cluster has an identity and has seen no conflicting or missing owner record, this returns immediately,
         so that voters can be changed while Kafka is down.
@@ -177,17 +175,17 @@ class TopicOwnership:
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._owner_topic.topic, error)
             self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
-        cluster = self._local_identity()
-        self._may_need_takeover = owner is None or owner.cluster != cluster
-        cluster = cluster or self._agreed_identity()
+        identity = self._local_identity()
+        self._may_need_takeover = owner is None or owner.cluster != identity
+        identity = identity or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
-            self._write_owner(cluster, self._settings.name, _now_ms(), None)
+            self._write_owner(identity, self._settings.name, _now_ms(), None)
             owner = self._owner_topic.read()
-        elif owner is None or owner.cluster != cluster:
-            self._take_over(cluster, owner)
+        elif owner is None or owner.cluster != identity:
+            self._take_over(identity, owner)
             owner = self._owner_topic.read()
-        if owner is None or owner.cluster != cluster:
+        if owner is None or owner.cluster != identity:
             return False
         self.loss = owner.loss
         # Heartbeats are offset commits on the owner topic. Committing its end keeps monitoring from showing a lag.
@@ -205,7 +203,8 @@ class TopicOwnership:
         if not self._local_identity():
             [key] = self._ledger.reserve(1)
             until_ms = 1 << IDENTITY_BITS | secrets.randbits(IDENTITY_BITS)  # never expires, and differs by cluster
-            self._ledger.confirm(IDENTITY, self._ledger.bind(IDENTITY, key, until_ms).key)
+            binding = self._ledger.bind(IDENTITY, key, until_ms)  # if several nodes try this, the first one wins
+            self._ledger.confirm(IDENTITY, binding.key)
         return self._local_identity()
 
     def _has_foreign_tasks(self) -> bool:
@@ -215,8 +214,8 @@ class TopicOwnership:
         """
         if not self._owner_topic.were_used():
             return False
-        # With `--take-over-topics unowned`, the operator says that they are foreign. The tests below could not tell
-        # after an interrupted takeover, because that has already copied keys into this ledger.
+        # With `--take-over-topics unowned`, the operator says that they are foreign. That overrides the checks below,
+        # which would be misled by the keys that an interrupted takeover has already copied into this ledger.
         if self._settings.take_over_topics == UNOWNED:
             return True
         self._ledger.barrier()
@@ -230,7 +229,10 @@ class TopicOwnership:
         return newest >= self._ledger.high_water()
 
     def _take_over(self, cluster: str, owner: Owner | None) -> None:
-        """Rebuild the ledger and record this cluster, unless another node is faster. Raises `ForeignTopics`."""
+        """Rebuild the ledger and record the identity `cluster` as the owner, unless another node is faster.
+
+        Raises `ForeignTopics` if the takeover is not allowed, or if the previous owner is still running.
+        """
         settings, members = self._settings, self._ledger.members()
         refusal = takeover_refusal(
             settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics
@@ -257,8 +259,9 @@ class TopicOwnership:
         """On the leader, record the current nodes, and add partitions if there are more voters."""
         if self._may_use_owner_topic:
             self._record_nodes()
-        # Count one voter less, because replacing a voter briefly adds one, and Kafka cannot remove partitions again.
-        topic, voters = tasks_topic(self._settings.prefix), len(self._ledger.members()) - 1
+        topic = tasks_topic(self._settings.prefix)
+        # Subtract one: replacing a voter briefly adds a member, and partitions added for it could never be removed.
+        voters = len(self._ledger.members()) - 1
         if (
             self._ledger.leader() == self._settings.listen
             and (wanted := partitions_of(topic, voters)) > self._requested_partitions
@@ -273,14 +276,16 @@ class TopicOwnership:
         if self._ledger.leader() != self._settings.listen:
             self._recorded_nodes = []
         elif nodes != self._recorded_nodes:
-            cluster, owner = self._local_identity(), self._owner_topic.read(create=False)
-            if owner is not None and owner.cluster != cluster:
+            identity = self._local_identity()
+            owner = self._owner_topic.read(create=False)
+            if owner is not None and owner.cluster != identity:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
             if owner is None or (list(owner.nodes), owner.host) == (nodes, host_if_loopback(self._ledger.members())):
+                # There is no record, or it already lists these nodes and this host.
                 self._recorded_nodes = nodes
                 self._heartbeat.offset = 0 if owner is None else owner.offset + 1
             else:
-                self._write_owner(cluster, owner.node, owner.at_ms, owner)
+                self._write_owner(identity, owner.node, owner.at_ms, owner)
 
     def _write_owner(
         self, cluster: str, node: str, at_ms: int, previous: Owner | None, loss: LedgerLoss | None = None
@@ -290,8 +295,9 @@ class TopicOwnership:
         This is a compare-and-set: the record names the offset of `previous`, and is ignored if another record has
         replaced that one first.
         """
-        offset, host = NOBODY if previous is None else previous.offset, host_if_loopback(self._ledger.members())
-        record = encode_owner(cluster, node, at_ms, offset, nodes=self._ledger.nodes(), host=host, loss=loss)
+        previous_offset = NOBODY if previous is None else previous.offset
+        host = host_if_loopback(self._ledger.members())
+        record = encode_owner(cluster, node, at_ms, previous_offset, nodes=self._ledger.nodes(), host=host, loss=loss)
         is_answered = threading.Event()
         self._producer.send(
             self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), fixed_partition=PARTITION
