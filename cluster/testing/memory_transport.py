@@ -7,7 +7,7 @@ The cluster has no workers, so tasks run inside the clients' calls, which have t
 
 1. If the call waits for tasks or counts them, those tasks may run first.
 2. The server's code answers the call.
-3. In *eager mode* (`at_once`), the tasks that the call has made due run.
+3. With `at_once=True` (*eager mode*), any tasks that are now due run, such as those that the call has just submitted.
 
 `TaskRuns` decides which tasks run. Its methods return *steps*: generators that yield the tasks to run and the times to
 sleep. `drive` carries out the steps for a blocking client, and `drive_awaited` for an asyncio client.
@@ -93,7 +93,7 @@ class _CallContext:
 
 
 class MemoryTransports:
-    """An in-memory cluster that several clients can share. Thread-safe."""
+    """Owns one in-memory cluster, and creates a `Transport` to it for each client. Thread-safe."""
 
     address = ADDRESS
 
@@ -171,11 +171,13 @@ class MemoryTransports:
             case "Wait":
                 return self.runs.wait_for(request.keys, request.timeout_s)
             case "Count":
-                # A handler may be counting tasks that it has just submitted, which otherwise run after it returns.
-                key_ranges = decode_runs(request.runs)  # these "runs" are ranges of consecutive keys
-                return self.runs.run_if_in_handler([key for key_range in key_ranges for key in key_range])
+                # Tasks that a handler submits normally run after it returns. If it asks how many of them have
+                # finished, they must run now.
+                key_ranges = decode_runs(request.runs)  # the request encodes its keys as ranges
+                keys = [key for key_range in key_ranges for key in key_range]
+                return self.runs.run_if_in_handler(keys)
             case _:
-                return self.runs.run_if_in_handler(())  # without keys, this generator yields nothing
+                return self.runs.run_if_in_handler(())  # no steps: other calls run no tasks first
 
     def _answer(self, method: str, request: Any, timeout_s: float) -> tuple[Any, list[int]]:
         """Return the response, and the keys that are now due to run in eager mode."""

@@ -1,20 +1,11 @@
 """The interface between `TaskQueues`, which decides which tasks to start, and the thread that performs its I/O.
 
-It consists of the instructions that `TaskQueues` returns, and the protocols through which it reads the node's state.
+`TaskQueues` does no I/O itself. It returns *instructions*, such as `Deliver` or `Send`, and the thread carries them
+out. It reads the node's state through the three protocols at the end of this module.
 
-Tasks are Kafka records. They are grouped into *queues* by handler, kind (a named subset of the handler's tasks),
-priority and tenant. A node gets them in three ways:
-
-- from an *assignment*, which is one period of owning a partition of the task topic;
-- from a *loan*, which is a batch of tasks that another node hands to this one because it has free workers;
-- from a *tier*, which is a topic that holds delayed tasks until they are due.
-
-When the node is done with a record, it either *completes* it, so that its offset may be committed, or *gives it back*
-to be dispatched again.
-
-The *ledger*, the state that Raft replicates, tracks each task by its integer ID, or *key*. A node *claims* a key there
-to get the sole right to run the task. The claim belongs to the node's *session*, its leased membership of the cluster.
-When the task has finished, with any outcome, the node *marks* the key as *executed*.
+A task is a Kafka record, identified by an integer *key*. The *ledger*, the state that Raft replicates, records for each
+key whether a node has *claimed* the sole right to run the task, and whether the task is *marked* as executed, with any
+outcome.
 """
 
 from __future__ import annotations
@@ -30,7 +21,8 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim, SessionView
 
-AssignmentId = tuple[Source, int]  # identifies an assignment or a loan
+# Identifies one period of owning a partition, or one batch of tasks that another node has lent to this node.
+AssignmentId = tuple[Source, int]
 
 
 class Deliver(NamedTuple):
@@ -41,7 +33,7 @@ class Deliver(NamedTuple):
 
 
 class Discard(NamedTuple):
-    """Mark these tasks with `outcome` without running them, and then complete them."""
+    """Mark these tasks with `outcome` without running them, and then let their offsets be committed."""
 
     records: RawRecords
     outcome: str
@@ -63,7 +55,7 @@ class Copy(NamedTuple):
 
 
 class Revoke(NamedTuple):
-    """Start no more tasks from this assignment or loan, because it is ending.
+    """Start no more tasks from this partition or borrowed batch, because the node is giving it up.
 
     Running tasks that have no claim yet must be claimed, so that the next owner does not start them too.
     """
@@ -85,13 +77,16 @@ class Propose(NamedTuple):
 
 
 class TierResult(NamedTuple):
-    """Tell the consumer of a delay topic what happened to due tasks that it passed to `TaskQueues.offer_due`.
+    """Tell the consumer of a delay topic what happened to the tasks that it passed to `TaskQueues.offer_due`.
+
+    A delay topic, or *tier*, holds delayed tasks until they are due.
 
     Attributes:
         origin: Where the records came from.
         offsets: Their offsets in the delay topic.
         is_finished: Whether the tasks have finished. If not, the consumer must move them to the task topic.
-        was_dispatched: False if the node did not take the tasks, because it had no free slot or could not run them.
+        was_dispatched: Whether the node accepted the tasks, so that even unfinished ones may have started. It declines
+            tasks if it has no free slot or cannot run them.
     """
 
     origin: RecordOrigin
@@ -101,7 +96,7 @@ class TierResult(NamedTuple):
 
 
 class Vanished(NamedTuple):
-    """Log that unfinished records are no longer in Kafka."""
+    """Log that unfinished records are no longer in Kafka. `tasks` is their number."""
 
     origin: RecordOrigin
     tasks: int
@@ -114,7 +109,8 @@ class Ledger(Protocol):
     """The reads of the local replica that dispatching needs. `KeyService`, the ledger's client, provides them."""
 
     @property
-    def session(self) -> int | None: ...
+    def session(self) -> int | None:
+        """The ID of this node's *session*, the lease to which its claims belong, or None if it has none."""
 
     def executed(self, keys: Sequence[int]) -> list[bool]: ...
 
@@ -123,11 +119,14 @@ class Ledger(Protocol):
     def sessions(self) -> list[SessionView]: ...
 
     def doubts_ended(self) -> int:
-        """Return a counter that increases whenever a task of unknown outcome (*in doubt*) is resolved."""
+        """Return a counter that increases whenever a task whose outcome was unknown is resolved."""
 
 
 class Slots(Protocol):
-    """The executor's free capacity. `quorate.executor.Capacity` provides it."""
+    """The executor's free worker slots. `quorate.executor.Capacity` provides them.
+
+    `kind` names a subset of a handler's tasks that is measured separately.
+    """
 
     def room(self, handler: str, kind: str) -> int:
         """Return how many more tasks could start now."""
@@ -141,25 +140,29 @@ class Slots(Protocol):
     def group(self, handler: str, kind: str) -> Hashable:
         """Return a value that is equal for tasks that compete for the same slots."""
 
-    def is_long(self, handler: str, kind: str) -> bool: ...
+    def is_long(self, handler: str, kind: str) -> bool:
+        """Return whether the tasks count as long-running. Short tasks take precedence for free slots."""
 
 
 class NodeState(Protocol):
-    """The current state of the node that dispatches."""
+    """The current state of the node that dispatches.
+
+    A *queue* is the tasks with the same handler, kind, priority and tenant.
+    """
 
     @property
     def rules(self) -> OperatorRules: ...
 
     @property
     def orders(self) -> OrderTable:
-        """The table that says in which order the tasks that share an order key run."""
+        """The table of the tasks that must run one after another."""
 
     @property
     def in_flight(self) -> Container[int]:
-        """The keys that were delivered here and are neither completed nor given back."""
+        """The keys of the tasks that were delivered here, until they finish or are returned to their queue."""
 
     def keys_from(self, assignment_id: AssignmentId) -> Collection[int]:
-        """Return the keys in flight that came from this assignment or loan."""
+        """Return the keys in flight that came from this partition or borrowed batch."""
 
     def peers(self) -> Collection[str]:
         """Return the addresses of the connected nodes."""
@@ -170,7 +173,7 @@ class NodeState(Protocol):
         """Return whether this node has the queue's handler, in a version that should take its tasks."""
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
-        """Return the `Rename` of the queue's handler and the new handler's lane (cost class), or None.
+        """Look up whether the queue's handler was renamed. Return the `Rename` and the new lane (cost class), or None.
 
         A rename applies only once no node has a handler with the old name.
         """

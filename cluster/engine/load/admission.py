@@ -9,7 +9,8 @@ The numbers come from a snapshot of the cluster's backlog, which the caller pass
 excludes delayed tasks. The tasks that this node has admitted since then are added, so a burst is noticed immediately.
 
 Each node also keeps an in-memory *index* of the unfinished tasks in its Kafka partitions. A handler that has filled an
-index is refused regardless of the estimate. That is the only limit if its run time is unknown or its lane has no slots.
+index is refused regardless of the estimate. If the handler's run time is unknown or its lane has no slots, there is no
+estimate, and only the index limit applies.
 """
 
 from __future__ import annotations
@@ -30,35 +31,44 @@ class Admission:
 
     def __init__(self) -> None:
         self.seen = ClusterBacklog()
-        self._by_handler, self._by_lane = Counter[str](), Counter[str]()  # admitted since the latest snapshot
-        self._expected: dict[str, int] = {}  # by handler: the previous snapshot plus the tasks admitted after it
+        # The tasks admitted since the latest snapshot.
+        self._admitted_by_handler = Counter[str]()
+        self._admitted_by_lane = Counter[str]()
+        self._min_tasks_by_handler: dict[str, int] = {}  # a floor for the snapshot's counts; see `update`
 
     def update(self, cluster: ClusterBacklog) -> None:
         """Use a new snapshot of the cluster's backlog."""
-        # The snapshot may miss the tasks that were just admitted. Until the next one, assume that they are unfinished.
-        self._expected = {name: self.seen.tasks.get(name, 0) + count for name, count in self._by_handler.items()}
-        self.seen, self._by_handler, self._by_lane = cluster, Counter(), Counter()
+        # The new snapshot may miss the tasks that were just admitted. Until the next update, assume that their handler
+        # has at least its count in the old snapshot plus those tasks.
+        self._min_tasks_by_handler = {
+            handler: self.seen.tasks.get(handler, 0) + admitted
+            for handler, admitted in self._admitted_by_handler.items()
+        }
+        self.seen = cluster
+        self._admitted_by_handler = Counter()
+        self._admitted_by_lane = Counter()
 
     def admit(self, handler: str, lane: str, count: int, max_backlog_s: float) -> Submitted | None:
         """Return None if `count` new tasks are accepted, and otherwise the answer that refuses them."""
-        cluster = self.seen
-        tasks = max(cluster.tasks.get(handler, 0), self._expected.get(handler, 0)) + self._by_handler[handler]
-        slots = cluster.lanes[lane].slots if lane in cluster.lanes else 0
-        backlog_s = tasks * cluster.run_s.get(handler, 0.0) / slots if slots else 0.0
+        snapshot = self.seen
+        tasks_at_snapshot = max(snapshot.tasks.get(handler, 0), self._min_tasks_by_handler.get(handler, 0))
+        tasks = tasks_at_snapshot + self._admitted_by_handler[handler]
+        slots = snapshot.lanes[lane].slots if lane in snapshot.lanes else 0
+        backlog_s = tasks * snapshot.run_s.get(handler, 0.0) / slots if slots else 0.0
         if backlog_s > max_backlog_s:
             why = f"{backlog_s:,.0f} s of work waiting, the limit is {max_backlog_s:,.0f} s"
             retry_after_s = max(backlog_s - max_backlog_s, RETRY_AFTER_MIN_S)
-        elif handler in cluster.filling:
+        elif handler in snapshot.filling:  # the handlers that use the most memory in a full index
             why = f"a backlog that has pushed a node's index over its limit of {INDEX_BYTES_MAX >> 20} MiB"
             retry_after_s = RETRY_AFTER_FULL_INDEX_S
         else:
-            self._by_handler[handler] += count
-            self._by_lane[lane] += count
+            self._admitted_by_handler[handler] += count
+            self._admitted_by_lane[lane] += count
             return None
         error = f"handler '{handler}' in lane {lane} has {why}: submit again in {retry_after_s:,.0f} s"
         return Submitted(key=0, error=error, code="resource-exhausted", retry_after_s=retry_after_s)
 
     def backlog(self, lane: str) -> LaneBacklog:
         """Return a lane's backlog, including the tasks admitted since the latest snapshot."""
-        cluster = self.seen.lanes.get(lane, LaneBacklog())
-        return replace(cluster, records=cluster.records + self._by_lane[lane])
+        at_snapshot = self.seen.lanes.get(lane, LaneBacklog())
+        return replace(at_snapshot, records=at_snapshot.records + self._admitted_by_lane[lane])

@@ -1,8 +1,10 @@
-"""Reads ranges of the log by offset: task bodies that are not cached, and checkpoints.
+"""Reads ranges of offsets from Kafka partitions.
 
-A node caches only some bodies of its waiting tasks, and sends a `Reread` request for others when it needs them. A
-*checkpoint* is a list of a partition's unfinished offsets, stored in that partition so that its next owner need not
-scan it all.
+A node keeps only some of its waiting tasks' records in memory. When it needs one of the others, it sends a `Reread`
+request. `Rereader` reads the requested range on its own thread, and puts a `Fetched` answer into the node's inbox.
+
+`RangeReader` does the reading, and is also used when a node opens a partition. A Kafka consumer fetches more than was
+asked for, so `RangeReader` keeps these *read-ahead* records in case the next range starts among them.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.watched_thread import OnDemandThread
 
 RANGE_PROPERTIES = {
-    "fetch.wait.max.ms": 5,  # the next range waits for the fetch that is in flight
+    "fetch.wait.max.ms": 5,  # short, because a new range cannot be fetched until the previous fetch has returned
     "max.partition.fetch.bytes": 262_144,  # a larger record is still returned
     "queued.min.messages": 2_000,
     "queued.max.messages.kbytes": 1_024,
@@ -65,17 +67,17 @@ class RangeReader:
         self._ahead: deque[Message] = deque()  # fetched, but not returned yet
 
     def read(self, partition: PartitionId, first: int, stop: int, deadline: float) -> Iterator[Message]:
-        """Yield the records in `[first, stop)`, up to the end of the log.
+        """Yield the records in `[first, stop)`, up to the end of the partition.
 
         Raises:
             KafkaException: Kafka returned an error, or did not answer before `deadline` on the monotonic clock.
         """
         ahead = self._ahead
-        # Keep the current fetch if the range starts within what has been read ahead. Otherwise assign again.
-        reach = max(self.position, ahead[-1].offset() or 0) if ahead else self.position
-        is_continued = partition == self._partition and self.position <= first <= reach
+        # If the range starts within the read-ahead, the consumer can keep fetching. Otherwise it must be repositioned.
+        fetched_up_to = max(self.position, ahead[-1].offset() or 0) if ahead else self.position
+        reuses_fetch = partition == self._partition and self.position <= first <= fetched_up_to
         self.position = first
-        if not is_continued:
+        if not reuses_fetch:
             self._assign(partition)
         while self.position < stop:
             if not ahead:
@@ -86,8 +88,9 @@ class RangeReader:
                 ahead.popleft()
                 if error.code() != KafkaError._PARTITION_EOF:
                     self._skip_deleted(partition, error, deadline)
-                elif not is_continued:
-                    # This is the end of the log. In a continued fetch, the marker may be outdated, so it is ignored.
+                elif not reuses_fetch:
+                    # This is the end of the partition. An EOF from a reused fetch is ignored, because records may have
+                    # been appended since.
                     return
             elif (offset := ahead[0].offset() or 0) >= stop:
                 self.position = stop
@@ -110,7 +113,7 @@ class RangeReader:
         self._partition = partition
 
     def _skip_deleted(self, partition: PartitionId, error: KafkaError, deadline: float) -> None:
-        """Continue at the start of the log if the error is due to deleted records, and raise it otherwise."""
+        """Continue at the partition's oldest record if the error is due to deleted records, and raise it otherwise."""
         self.release()
         if error.code() == KafkaError._AUTO_OFFSET_RESET:
             left_s = max(0.0, deadline - time.monotonic())
@@ -122,7 +125,10 @@ class RangeReader:
 
 
 class Rereader:
-    """Answers `Reread` requests in order. Its thread and its consumer are created on demand, and end when idle."""
+    """Answers `Reread` requests in order. Its thread and its consumer are created on demand, and end when idle.
+
+    `failed` is called with the error if the thread dies.
+    """
 
     def __init__(
         self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Callable[[BaseException], None]
@@ -135,7 +141,7 @@ class Rereader:
         self.thread = OnDemandThread("log-rereader", self._run, failed)
 
     def reread(self, request: Reread) -> None:
-        """Queue a request. Any thread."""
+        """Queue a request, or answer with no records if the queue is full or the thread stops. Thread-safe."""
         if self._requests.qsize() >= REQUESTS_MAX or self.thread.stopping.is_set():
             self._inbox.put(Fetched(request, (), request.first))
         else:
@@ -143,7 +149,7 @@ class Rereader:
             self.thread.start()
 
     def drop_read_ahead(self) -> None:
-        """Do not answer further requests from records that were fetched before a truncation. Any thread."""
+        """Discard the read-ahead before the next request, as Kafka may have truncated the partition. Thread-safe."""
         self._is_read_ahead_stale = True
 
     def wake(self) -> None:
@@ -160,14 +166,18 @@ class Rereader:
 
     def _next_request(self) -> tuple[Reread, float] | None:
         """Return the next request and its deadline, or None. When idle, stop fetching, then close the consumer."""
-        if self._reader is not None:
-            for idle_s, free_resources in ((UNASSIGN_AFTER_S, self._reader.release), (CLOSE_AFTER_S, self._close)):
-                try:
-                    return self._requests.get(timeout=idle_s)
-                except queue.Empty:
-                    free_resources()
-            return None
-        return self._requests.get_nowait()
+        reader = self._reader
+        if reader is None:
+            return self._requests.get_nowait()
+        try:
+            return self._requests.get(timeout=UNASSIGN_AFTER_S)
+        except queue.Empty:
+            reader.release()
+        try:
+            return self._requests.get(timeout=CLOSE_AFTER_S)
+        except queue.Empty:
+            self._close()
+        return None
 
     def _answer(self, request: Reread, deadline: float) -> Fetched:
         """Read a request's range. The answer's `stop` says how far it got, and equals `first` if nothing was read."""
@@ -189,7 +199,7 @@ class Rereader:
             stop = min(reader.position, request.stop)
         except KafkaException as error:
             _log.debug("reread_failed topic=%s partition=%d why=%s", request.topic, request.partition, error)
-            if records:  # a slow connection still makes progress
+            if records:  # answer with the records read so far, so that a slow connection still makes progress
                 stop = (records[-1].offset() or 0) + 1
         self.read_bytes += size
         return Fetched(request, group_records(request.topic, *columns_of(records)), stop)

@@ -1,17 +1,19 @@
-"""Tracks the tasks that were dispatched to this node, until each is completed or *given back* to its queue unfinished.
+"""Tracks the tasks that were dispatched to this node, until each has finished or is given back to its queue.
 
-A task is identified by its *key*, an integer ID. While it is in flight, one of two state machines holds it:
+Some tasks, such as retries and exactly-once tasks, must be *claimed* before they run, so that no other node runs them
+too. A claim is an entry for the task's integer ID, or *key*, in the *ledger*, the state that Raft replicates. The first
+run of an at-least-once task needs no claim, and takes a faster path.
 
-- `FastPath` holds the first runs of at-least-once tasks. They start without asking the other nodes, so they are called
-  *unclaimed*.
-- `TaskLife` holds all others, such as retries and exactly-once tasks. Before such a task runs, it is *claimed* in the
-  ledger (the state that Raft replicates), so that no other node runs it.
+Each of the two groups has a state machine, and a driver that makes the state machine's calls to the ledger and Kafka:
 
-Both state machines *mark* a finished task as executed in the ledger. Each has a driver that makes its calls to the
-ledger and Kafka: `_unclaimed` drives `_fast_path`, and `_claimed` drives `life`. This module connects these parts, and
-offers their ready tasks to the *executor*, which runs them in worker processes.
+    tasks       state machine              driver
+    unclaimed   `_fast_path` (FastPath)    `_unclaimed` (FastPathTasks)
+    claimed     `life` (TaskLife)          `_claimed` (ClaimedTasks)
 
-Only the node's *flow thread*, which dispatches all tasks, changes this state. One pass of its loop is called a *turn*.
+Each driver collects the tasks that are ready to start in its list `runs`. `TasksInFlight` offers them to the executor,
+which runs them in worker processes.
+
+Only the thread that dispatches the node's tasks changes this state. It calls `turn` once per pass of its loop.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ class TasksInFlight:
         state: A view of the node's current state, such as which queues are paused.
         classifier: Chooses the state machine for each dispatched record.
         router: Passes records and outcomes to the right state machine, and moves tasks between the two.
-        settled: Records that were completed or given back. The caller reads and clears this list.
+        settled: The records whose tasks have finished or were given back. The caller reads and clears this list.
         is_stopping: True once the node is stopping, after which nothing is offered to the executor.
     """
 
@@ -66,13 +68,15 @@ class TasksInFlight:
         self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
     ) -> None:
         settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
-        self._executor, self._fast_path, self.life = executor, FastPath(), TaskLife()
+        self._executor = executor
+        self._fast_path = FastPath()
+        self.life = TaskLife()
         self.state = LiveNodeState(context, self._fast_path, self.life)
         self.settled: list[Complete | GiveBack] = []
         self.is_stopping = False
-        # The guarantee and the other rules of each handler.
+        # Each handler's rules, such as whether its tasks run at least once or exactly once.
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
-        retrying = RetryPlanner(
+        retry_planner = RetryPlanner(
             settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
         )
         self._cancels = CancelReporter(context.cancels, ledger, executor, self._fast_path, self.life, wake=wake)
@@ -90,7 +94,7 @@ class TasksInFlight:
             ledger,
             executor,
             self.life,
-            retrying,
+            retry_planner,
             ReliableStore(producer, wake),
             history_buffer,
             self.settled,
@@ -114,7 +118,7 @@ class TasksInFlight:
         counters = Counter(self.router.counters)
         counters.update(self._unclaimed.counters)
         counters.update(self._claimed.counters)
-        counters["overtaken"] += self._unclaimed.overtaken
+        counters["overtaken"] += self._unclaimed.overtaken  # tasks that another node took over before they ended here
         return {
             **counters,
             "stray_words": self.life.stray_count,  # events that were invalid in their task's state
@@ -151,7 +155,7 @@ class TasksInFlight:
         return [*self._fast_path.running(), *self.life.keys()][:count]
 
     def wait_s(self, now: float, longest_s: float) -> float:
-        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
+        """Return how long the caller may sleep before the next `turn`, at most `longest_s`."""
         return self._claimed.wait_s(now, self._unclaimed.wait_s(now, longest_s))
 
     def apply_cancellations(self, now: float) -> None:
@@ -188,8 +192,8 @@ class TasksInFlight:
     def turn(self, now: float, *, has_mark_waiters: bool) -> None:
         """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
 
-        `has_mark_waiters` says whether anything may be waiting for tasks to be marked, such as a client that wants a
-        result. If not, the fast path sends its marks less often.
+        A finished task is *marked* as executed in the ledger. `has_mark_waiters` says whether anything may be waiting
+        for a mark, such as a client that wants a result. If not, the fast path sends its marks less often.
         """
         self._unclaimed.turn(now, has_mark_waiters=has_mark_waiters or self.is_stopping)
         self._report_fast_path(now)
@@ -224,10 +228,10 @@ class TasksInFlight:
         executor had returned them without running them.
         """
         runs, returned = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
-        may_have_claimed = bool(self._pending or self._claimed.runs)
+        may_include_claimed_tasks = bool(self._pending or self._claimed.runs)
         self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
-        if may_have_claimed and not self.is_stopping:
-            runs = self._with_capacity(runs, returned)
+        if may_include_claimed_tasks and not self.is_stopping:
+            runs = self._hold_back_checked_tasks(runs, returned)
         while runs and not self.is_stopping:
             try:
                 self._executor.offer(runs[:OFFER_TASKS_MAX])
@@ -236,28 +240,30 @@ class TasksInFlight:
             except ExecutorFull as error:
                 if not self._is_executor_full:
                     _log.warning("executor_full", extra={"tasks": len(runs), "error": str(error)})
-                self._pending, self._is_executor_full, runs = self._pending + runs, True, []
+                self._pending = self._pending + runs
+                self._is_executor_full = True
+                runs = []
             except ExecutorStopped:
                 if not self.is_stopping:
                     raise
         if runs or returned:  # `runs` is empty by now, unless the node is stopping
             self.router.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + returned], now)
 
-    def _with_capacity(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
-        """Return the tasks to offer now. Hold back those that may need a check, if no worker slot is free for them.
+    def _hold_back_checked_tasks(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
+        """Return the tasks to offer now. Keep a checked task in `_pending` until a worker slot is free for it.
 
-        A *check* is a user's function that looks for the effect of an earlier attempt. It may precede a retry, and
-        for some handlers also the first attempt. During the check, another task may take the worker
-        slot. The checked task would then wait in the executor's queue, be returned from there, and need another check,
-        possibly many times. It therefore waits in `_pending`, where it gets the next free slot.
+        Before a retry, and for some handlers before every attempt, a user's *check* function may look for the effect of
+        an earlier attempt. Another task can take the worker slot in the meantime. If the checked task were offered
+        anyway, the executor could queue it and later return it unstarted. It would then need another check, possibly
+        many times over. In `_pending`, it gets the next free slot instead.
 
-        If the queue of such a task is paused or can no longer run here, the task is appended to `returned` instead.
+        If the queue of such a task is paused or can no longer run here, the task is appended to `returned`.
         """
         capacity, ready = self._executor.capacity(), []
         for task in runs:
             record = self.life.record(task.key)
             if record is None or (task.attempt == 1 and not record.terms.is_always_checked):
-                ready.append(task)
+                ready.append(task)  # needs no check
             elif self.state.is_paused(record.origin.queue) or not self.state.can_run(record.origin.queue):
                 returned.append(task)
             elif capacity.room(task.handler, task.kind) > 0:

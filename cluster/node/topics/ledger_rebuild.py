@@ -4,12 +4,13 @@ The *ledger* (`KeyService`) is the state that Raft replicates. It issues the int
 *marks* each finished task with its outcome. If it is lost while the Kafka topics survive, the cluster would issue old
 keys again and rerun finished tasks.
 
-The rebuild therefore reserves every key that appears in Kafka, and marks the tasks whose outcome Kafka shows. The
-results topic shows which tasks are done, and the dead-letter topic which are dead. The history topic adds those that
-returned nothing, were cancelled or expired. Only the first mark of a key counts, so successes are marked first: a task
-can have a dead record and still have succeeded later.
+The rebuild therefore reserves every key that appears in Kafka, and marks the tasks whose outcome it finds in:
 
-Each step can be repeated, and several nodes may run it concurrently.
+- the results topic, for tasks that succeeded;
+- the dead-letter topic, for tasks that failed permanently;
+- the history topic, which also covers cancelled tasks, expired tasks, and successes without a result.
+
+Each step is safe to repeat, and several nodes may rebuild concurrently.
 """
 
 from __future__ import annotations
@@ -67,8 +68,8 @@ class LedgerRebuild:
 
         The returned `LedgerLoss` says which keys the earlier ledger issued, and which of those tasks are still queued.
 
-        History from before `unique_since_ms` is ignored. That is when a cluster of version 0.2 took over the topics, or
-        0. Such a cluster could issue old keys again, so older history may be about other tasks with the same keys.
+        `unique_since_ms` is the last time that a cluster of version 0.2 took over the topics, or 0 if none did. That
+        version could issue old keys again, so earlier history may be about other tasks and is ignored.
         """
         # Reserve every key that Kafka has seen, so that none is issued again.
         first_new_key = self.newest_key() + 1
@@ -97,24 +98,27 @@ class LedgerRebuild:
     def _read_outcomes(self, queued: BitMap64, unique_since_ms: int) -> dict[Outcome, BitMap64]:
         """Return the keys of finished tasks by outcome, from the results, dead-letter and history topics.
 
-        A key can have several outcomes, of which the first counts. They are in the order in which `Outcome` declares
-        them, which puts DONE before all others, and DEAD before CANCELLED.
+        A key can appear under several outcomes: a task can have a dead-letter record and still have succeeded later.
+        The ledger keeps only the first mark of a key, so the order of the dict matters. It follows the declaration of
+        `Outcome`, which puts DONE first, and DEAD before CANCELLED.
         """
         ended = {outcome: BitMap64() for outcome in Outcome}
         ended[Outcome.DONE].update(_decode_keys(record.key for record in self._records(results_topic(self._prefix))))
         for record in self._records(dead_topic(self._prefix)):
             if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := task_key_of(record.key, dead)):
-                ended[Outcome.ABANDONED if dead.reason.startswith(ABANDONED) else Outcome.DEAD].add(key)
+                # An abandoned task is an at-most-once task that may have started, and so is not run again.
+                outcome = Outcome.ABANDONED if dead.reason.startswith(ABANDONED) else Outcome.DEAD
+                ended[outcome].add(key)
         for run in self._runs(unique_since_ms):
             # The history alone must not mark a queued task as dead. Without a record in the dead-letter topic, an
             # operator could not retry the task, so it is left to run again.
-            is_unsafe = run.state in (Outcome.DEAD, Outcome.ABANDONED) and run.key in queued
-            if run.state in ended and run.key > 0 and not is_unsafe:
+            is_dead_but_queued = run.state in (Outcome.DEAD, Outcome.ABANDONED) and run.key in queued
+            if run.state in ended and run.key > 0 and not is_dead_but_queued:
                 ended[Outcome(run.state)].add(run.key)
         return ended
 
     def _queued(self) -> BitMap64:
-        """Return the keys of all records that the owners of the partitions will read."""
+        """Return the keys of the tasks that are still queued in Kafka, including delayed tasks."""
         with OpenRecords.of_cluster(self._kafka, self._prefix, KAFKA_TIMEOUT_S, delayed=True) as records:
             return BitMap64(_decode_keys(key for batch in records.read() for key, _ in batch))
 
@@ -139,7 +143,10 @@ def _decode_keys(raw_keys: Iterable[bytes | None]) -> Iterator[int]:
 
 
 def covering_ranges(keys: Sequence[int] | BitMap64, ranges_max: int) -> tuple[int, ...]:
-    """Return at most `ranges_max` ranges, as `first, stop, ...`, that cover the ascending `keys` most tightly."""
+    """Return the bounds of at most `ranges_max` half-open ranges that cover the ascending `keys` most tightly.
+
+    For example, two ranges cover the keys 1, 2, 4 and 9 as `(1, 5, 9, 10)`.
+    """
     if not keys:
         return ()
     # Leave out only the widest gaps between keys.

@@ -1,12 +1,16 @@
 """The envelope: a task as an immutable value, and its encoding in Kafka.
 
-Layout: two magic bytes, a version byte, then msgpack `[handler, kind, arguments, after, submitted_ms]` in version 2.
-Versions 3 and 4 add a map of *options*. Nearly all records have no options and are written as version 2, which is
-shorter. Version 1, which has no kind, is still read. `arguments` stays encoded as a msgpack bin, so a node passes it to
-a worker without decoding user data.
+A record's value is two magic bytes, a version byte, and the fields of `Envelope` as a msgpack array:
 
-A node preserves options that it does not know. An option that a node must not ignore is a *duty*; the only one is the
-expiry time. A record with a duty is written as version 4, which older nodes refuse instead of running it too late.
+    version 1     [handler, arguments, after, submitted_ms]                  (read, but no longer written)
+    version 2     [handler, kind, arguments, after, submitted_ms]
+    version 3, 4  [handler, kind, arguments, after, submitted_ms, options]
+
+`options` is a map of rarely needed fields. Nearly all tasks have none, and are written as version 2. A node preserves
+options that it does not know, but does not act on them. An option that must not be ignored is a *duty*; the only one is
+the expiry time. A task with a duty is written as version 4, which older nodes refuse instead of running it too late.
+
+`arguments` stays encoded as a msgpack bin, so a node passes it to a worker without decoding user data.
 
 The record's Kafka key is the task's *key*, its integer ID.
 """
@@ -26,10 +30,11 @@ from quorate.cluster.values.formats.separator import SEPARATOR
 from quorate.executor.encoding.time_zones import MARKER, join_zones, split_zones
 
 MAGIC = b"QT"
-VERSION = 4
+VERSION = 4  # the newest
 VERSION_WITHOUT_DUTIES = 3
 VERSION_WITHOUT_OPTIONS = 2
 VERSION_WITHOUT_KIND = 1
+# The first three bytes of a record. Each task is written in the lowest of these versions that can hold it.
 HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
 HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
 HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
@@ -41,13 +46,13 @@ EXPIRES = "expires_ms"  # the wall-clock time from which no run may start
 GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differs from the handler's
 # Renaming a handler can overwrite `GUARANTEE` in its tasks. This option then keeps the original value, or "" if none.
 ORIGINAL_GUARANTEE = "asked"
-TENANT = "tenant"  # the digest of the tenant ID, unless a header before the envelope has it (`log_record.py`)
+TENANT = "tenant"  # the digest of the tenant ID; omitted if the record's queue header has it (`log_record.py`)
 ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
 FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
 TRACE = "trace"  # the `traceparent` of the span that submitted it
 METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
-# The time zones of the arguments. Encoding moves them out of `arguments` for the sake of older nodes, and decoding puts
-# them back, so an `Envelope` never has this option.
+# The time zone names of the datetimes in the arguments. In memory they are a prefix of `arguments`, which older nodes
+# cannot read. Encoding moves them into this option and decoding moves them back, so an `Envelope` never has it.
 ZONES = "zones"
 
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
@@ -65,8 +70,8 @@ _TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-
 class Envelope:
     """A task as it is stored in Kafka.
 
-    `kind` is a category of the handler's work that is measured separately. `after` is the attempt whose failure
-    produced this record, or 0. `options` holds rarely needed fields as plain msgpack data.
+    `kind` is a category of the handler's work that is measured separately. In a retry, `after` is the number of the
+    attempt that failed; otherwise it is 0. `options` holds rarely needed fields as plain msgpack data.
     """
 
     handler: str
@@ -118,7 +123,10 @@ def trace_of(options: Mapping[str, Any]) -> str:
 
 
 def valid_trace(trace: object) -> str:
-    """Return `trace` if it is a valid `traceparent`, otherwise "". It ends up in headers, but must not fail a task."""
+    """Return `trace` if it is a valid `traceparent`, otherwise "".
+
+    The value ends up in HTTP headers, so it must be well-formed. A malformed one is dropped rather than fail the task.
+    """
     return trace if isinstance(trace, str) and _TRACEPARENT.fullmatch(trace) else ""
 
 
@@ -207,9 +215,9 @@ def decode_envelope(value: bytes | None) -> Envelope:
 
 
 def decode_columns(values: Sequence[bytes | None]) -> Columns | None:
-    """Decode many envelopes at half the cost. Return None if any is a retry, has options or is invalid.
+    """Decode many envelopes together, which takes half as long as calling `decode_envelope` on each.
 
-    The caller must then decode them individually.
+    Return None if any is a retry, has options or is invalid. The caller must then decode them individually.
     """
     # Join the records into one msgpack array, with a separator before each, and unpack it in one call. The three bytes
     # of a record's head parse as three small integers. Each record therefore yields five elements: the separator, those
@@ -247,7 +255,10 @@ def decode_key(key: bytes | None) -> int:
 
 def keys_or_zeros(keys: Sequence[bytes]) -> Sequence[int]:
     """Decode record keys. Anything that is not a task key becomes 0."""
-    return decode_keys(keys) or [(decode_keys([key]) or [0])[0] for key in keys]
+    if numbers := decode_keys(keys):
+        return numbers
+    decoded_singly = [decode_keys([key]) for key in keys]
+    return [decoded[0] if decoded else 0 for decoded in decoded_singly]
 
 
 def decode_keys(keys: Sequence[bytes | None]) -> Sequence[int] | None:
