@@ -30,7 +30,10 @@ BATCH_SIZE = 500  # schedules per iteration
 
 
 class MemorySchedules:
-    """Fires the schedules in `table`, which `ledger` hosts. `validate` checks a task, and `submit` stores it."""
+    """Fires the schedules in `table`, which `ledger` hosts.
+
+    `validate(handler, call, priority, guarantee)` raises if such a task would be refused. `submit` stores a task.
+    """
 
     def __init__(
         self,
@@ -54,7 +57,7 @@ class MemorySchedules:
         return is_new
 
     def change(self, verb: str, name: str, *, key: int, who: str) -> None:
-        """Apply an operator's action, such as "pause", to a schedule. The action "run" gives its task `key`."""
+        """Apply an operator's action, such as "pause", to a schedule. For "run", `key` is the new task's key."""
         self._command(change(verb, name, key, who or "unknown"))
         self.fire()
 

@@ -22,7 +22,7 @@ from quorate.executor import Guarantee
 from quorate.executor.task import LogForm
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
-RESULT_TTL_S = 86_400.0  # results that are not fetched within a day rarely are later
+RESULT_TTL_S = 86_400.0  # a result that is not fetched within a day is rarely fetched at all
 YEAR_S = 366 * 86_400.0
 
 

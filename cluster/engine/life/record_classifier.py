@@ -1,23 +1,23 @@
-"""Decodes dispatched Kafka records, and decides for each task whether it needs a claim before it runs.
+"""Decodes a batch of Kafka records, and sends each task to one of two state machines.
 
-The *ledger*, the state that Raft replicates, tracks each task by its integer ID, its *key*. A *claim* there gives one
-node the exclusive right to run the task, and a *mark* records its final outcome.
+A *claim* is one node's exclusive right to run a task. It is stored under the task's integer `key` in the *ledger*, the
+state that Raft replicates. That is expensive, so the first run of an at-least-once task normally does without a claim,
+and goes to `FastPath` in a `Delivered` event.
 
-A task needs a claim in any of these cases:
+A task goes to `TaskLife` instead, in a `RecordsArrived` event, if it needs a claim for any of these reasons:
 
-- Its delivery guarantee (part of its `Terms`) is not at-least-once.
+- Its delivery guarantee is not at-least-once.
 - It is a retry. `envelope.after` is then the number of the attempt that failed, and otherwise 0.
-- Its key has been claimed before.
-- It may have started on another node: its record has the option `CLAIMED`, or is *suspect*. A suspect record has an
-  offset below `suspect_below`, and may have been running when a previous owner of the partition died.
+- It has been claimed before.
+- It may have started on another node. Either its record has the option `CLAIMED`, or its offset is below
+  `suspect_below`, which means that it may have been running when a previous owner of the partition died.
 - The caller asks for claims on the whole batch (`must_claim`).
 
-Such tasks go to the state machine `TaskLife`, in a `RecordsArrived` event. All others go to the state machine
-`FastPath`, in a `Delivered` event. `FastPath` also gets the tasks that must not run at all, such as purged ones. Each
-of those has a *disposal*, which says whether to drop it or to dead-letter it.
+Tasks that must not run at all, such as those that an operator has purged, also go to `FastPath`. Each comes with a
+`Disposal`, which says whether to drop it or to dead-letter it.
 
-Usually a whole batch goes the same way. It is then decoded into *columns*, one list per field, in a single pass. Any
-other batch is classified record by record.
+Usually a whole batch goes to the same state machine. It is then decoded in a single pass, into one list per field
+(`Columns`). Any other batch is classified record by record.
 """
 
 from __future__ import annotations
@@ -67,10 +67,10 @@ class RecordClassifier:
     """Turns records into events for `FastPath` and `TaskLife`.
 
     Args:
-        terms: The guarantees of the handlers.
+        terms: Looks up each handler's delivery guarantee and related settings (its `Terms`).
         claimed: A live view of the keys that `TaskLife` currently holds.
         cancelling: Returns the keys that are being cancelled.
-        rules: Returns the operators' current rules.
+        rules: Returns the operators' current rules, such as purges and per-tenant limits.
     """
 
     def __init__(
@@ -80,7 +80,10 @@ class RecordClassifier:
         cancelling: Callable[[], Collection[int]],
         rules: Callable[[], OperatorRules],
     ) -> None:
-        self._terms, self._claimed, self._cancelling, self._rules = terms, claimed, cancelling, rules
+        self._terms = terms
+        self._task_life_keys = claimed
+        self._cancelling = cancelling
+        self._rules = rules
 
     def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Event | RecordsArrived]:
         """Return the events for a batch. `claims` has the ledger's latest claim on each key that has one."""
@@ -93,12 +96,12 @@ class RecordClassifier:
             at_least_once = {each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}
             if terms and (records.must_claim or at_least_once == {False}):
                 return [RecordsArrived(records=_records_to_claim(records, keys, columns, terms))]
-            if at_least_once == {True} and self._claimed.isdisjoint(keys):
+            if at_least_once == {True} and self._task_life_keys.isdisjoint(keys):
                 return [_delivered(records, keys, columns)]
         return self._classify_individually(records, claims, None)
 
     def discard(self, records: RawRecords, outcome: str) -> list[Event | RecordsArrived]:
-        """Return the events that mark these tasks with an outcome without running them."""
+        """Return the events that give these tasks a final outcome without running them."""
         return self._classify_individually(records, {}, Drop(outcome=outcome))
 
     def _none_is_dropped(self, records: RawRecords, keys: Sequence[int], columns: Columns) -> bool:
@@ -113,7 +116,7 @@ class RecordClassifier:
     def _classify_individually(
         self, records: RawRecords, claims: Mapping[int, Claim], drop: Drop | None
     ) -> list[Event | RecordsArrived]:
-        """Classify a batch record by record. With `drop`, every task is to be marked instead of run."""
+        """Classify a batch record by record. With `drop`, the tasks are to be dropped instead of run."""
         origin, events = records.origin, list[Event | RecordsArrived]()
         claimed: list[Record] = []
         unclaimed: list[tuple[int, int, bytes, Envelope]] = []
@@ -143,11 +146,12 @@ class RecordClassifier:
             is_suspect = offset < records.suspect_below
             may_skip_claim = is_first_run and not (records.must_claim or is_suspect or key in claims)
             # A further record of a key that `TaskLife` already has must go there too.
-            if key in self._claimed or (disposal is None and not may_skip_claim):
+            if key in self._task_life_keys or (disposal is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
-                # Node deaths are counted per task, to find tasks that crash their node. Normally the ledger's claims
-                # reveal them. A suspect task that may have run without a claim left no trace there, so one death is
-                # counted here. Tasks with an order key or a per-tenant limit are exempt: they are always claimed.
+                # To find tasks that crash their node, each task counts the node deaths during its runs. The count
+                # normally comes from the claims that dead nodes left behind. A first run leaves no claim, so if it may
+                # have been running when the previous owner died, that death is counted here. This does not apply to
+                # tasks with an order key or a per-tenant limit, because even their first runs are claimed.
                 is_always_claimed = origin.queue.ordered or (
                     bool(origin.queue.tenant) and envelope.handler in rules.tenants
                 )
@@ -164,6 +168,7 @@ class RecordClassifier:
 
 
 def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> Delivered:
+    """Return the `FastPath` event for these records, without their options or disposals."""
     origin, _, values, offsets, _, _, stored_s = records
     return Delivered(origin=origin, keys=keys, offsets=offsets, values=values, columns=columns, stored_s=stored_s)
 
@@ -171,7 +176,7 @@ def _delivered(records: RawRecords, keys: Sequence[int], columns: Columns) -> De
 def _delivered_with_options(
     records: RawRecords, rows: Sequence[tuple[int, int, bytes, Envelope]], disposals: Mapping[int, Disposal]
 ) -> Delivered:
-    """Return the fast path's event for rows of key, offset, value and envelope."""
+    """Return the `FastPath` event for rows of key, offset, value and envelope."""
     keys, offsets, values, envelopes = zip(*rows, strict=True)
     fields = ((envelope.handler, envelope.kind, envelope.arguments, envelope.submitted_ms) for envelope in envelopes)
     delivered = _delivered(records._replace(offsets=offsets, values=values), keys, Columns(*zip(*fields, strict=True)))
@@ -190,11 +195,12 @@ def _record(
 ) -> Record:
     """Return the `Record` of a task that is to be claimed. `claim` is the latest claim of its key, if any."""
     task = task_of(key, envelope, records.origin.queue.priority, records.stored_s)
-    last_harmless_attempt = 0  # no attempt up to this one ended in the death of its node
+    last_harmless_attempt = 0  # attempts up to this number are not counted as node deaths
     if claim is not None and claim.after == envelope.after:  # the claim was made for this same record
-        # Count back from the latest attempt. Subtract one if that attempt may have ended in a death, because its claim
-        # is still held or in doubt (`standing`). Subtract one more if an earlier attempt may have run (`disturbed`).
-        last_harmless_attempt = claim.attempt - claim.standing() - claim.disturbed
+        # Up to two attempts may have been lost with their node: the latest, if its claim never ended (`standing`), and
+        # an earlier one, if the ledger says that it may have run (`disturbed`).
+        possible_deaths = claim.standing() + claim.disturbed
+        last_harmless_attempt = claim.attempt - possible_deaths
     deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
     return Record(task, envelope.after, records.origin, offset, terms, value, deaths, retry_of, last_harmless_attempt)
 
@@ -203,10 +209,25 @@ def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) 
     """Return the `Task` that the executor runs for this record. Its attempt number and lease are still 0."""
     options = envelope.options
     # The number of failed attempts that certainly did not kill their process or fail a whole batch.
-    answered = ordinary_failures_of(options) if envelope.after else 0
-    call = envelope.handler, envelope.arguments, envelope.kind, LEVELS[priority]
-    details = expiry_of(options), stored_s, answered, trace_of(options), metadata_of(options)
-    return _new(Task, (key, key, 0, *call, 0, *details))  # seq, key, attempt, ..., lease, ...
+    ordinary_failures = ordinary_failures_of(options) if envelope.after else 0
+    return _new(
+        Task,
+        (
+            key,  # seq
+            key,
+            0,  # attempt
+            envelope.handler,
+            envelope.arguments,
+            envelope.kind,
+            LEVELS[priority],
+            0,  # lease
+            expiry_of(options),
+            stored_s,
+            ordinary_failures,  # answered
+            trace_of(options),
+            metadata_of(options),
+        ),
+    )
 
 
 def _records_to_claim(
@@ -215,9 +236,10 @@ def _records_to_claim(
     """Return a `Record` for each task of a batch that was decoded into columns, and thus has no retries or options."""
     handlers, kinds, arguments, _ = columns
     level, zeros = LEVELS[records.origin.queue.priority], repeat(0)
-    # The last fields of `Task`: level, lease, expires_ms, stored_s, answered, trace and metadata.
-    fixed = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
-    tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *fixed, strict=False))
+    # For speed, the tuples are built by zipping one iterable per field. The fields of `Task` are in the same order as
+    # in `task_of`. Those from the level onward are equal for the whole batch.
+    shared = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
+    tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *shared, strict=False))
     # The fields of `Record`: task, failed_attempt, origin, offset, terms and value. The three remaining ones are 0.
     fields = tasks, zeros, repeat(records.origin), records.offsets, map(terms.__getitem__, handlers), records.values
     return list(map(_new, repeat(Record), zip(*fields, zeros, zeros, zeros, strict=False)))

@@ -1,21 +1,18 @@
-"""The individual steps of `TaskLife`, the state machine for claimed tasks: calls to the ledger, the executor and Kafka.
+"""The steps that take a claimed task from its Kafka record to its final outcome.
 
-Each step leaves the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the
-steps.
+The *ledger*, the state that Raft replicates, knows each task by its integer `key`. A task normally takes these steps:
 
-A *key* is a task's integer ID. The *ledger* is the state that Raft replicates. There, a *claim* gives one *session* (a
-node's leased membership) the right to run a key, and a *mark* records the key as *executed*: finished, with any
-outcome. A *check* is a handler's function that reports whether an earlier attempt took effect.
+1. `claim`: Ask the ledger for a *claim*, the exclusive right to run the task.
+2. `run`: Pass the task to the executor.
+3. `store_result`: Write the result to Kafka.
+4. `mark`: Record the outcome in the ledger.
+5. `finish`: Let the record's offset be committed, and forget the task.
 
-A task arrives as a Kafka record, and each retry is a new record. `record.failed_attempt` is the attempt that the
-record follows, or 0. Further records of a key that arrive while one is being handled wait in `task.duplicates`. A
-record is *completed* when its offset may be committed, and *given back* when it is to be dispatched again.
+The other steps deal with failures and interruptions. Steps do no I/O, but add instructions to `Steps.out`. Each leaves
+the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the next step.
 
-The steps depend on these conditions of a task:
-
-- `is_recovered`: Its previous attempt ended without a recorded outcome, usually because its node died.
-- `is_resolved`: An operator has confirmed that no earlier attempt took effect.
-- `record.is_suspect`: The task was in flight during repeated node deaths, and may have caused them.
+One task can have several Kafka records, because each retry is a new record and Kafka may deliver a record twice. Only
+one is handled at a time, and the others wait in `task.duplicates`.
 """
 
 from __future__ import annotations
@@ -43,8 +40,8 @@ class Steps:
     def claim(self, task: ClaimedTask) -> None:
         """Ask the ledger for a claim on the task.
 
-        A suspect could kill this node too, so it is queued until `isolation` admits it. One that is being cancelled
-        will not run, and so need not wait.
+        A *suspect* is a task that was in flight during repeated node deaths. It could kill this node too, so it first
+        waits for its turn (see `isolation.py`). A suspect that is being cancelled will not run, and so need not wait.
         """
         isolation = self._store.isolation
         if task.record.is_suspect and task.key not in isolation.admitted and not task.is_being_cancelled:
@@ -59,7 +56,7 @@ class Steps:
 
         If the node is stopping or has lost the task's partition, give the task back instead.
         """
-        task.unknown_answers = 0
+        task.unknown_answers = 0  # forget what was learned under the lost claim
         task.is_recovered = task.is_resolved = False
         if self._store.is_leaving(task):
             self.drop(task)
@@ -67,11 +64,11 @@ class Steps:
             self.claim(task)
 
     def release(self, task: ClaimedTask) -> None:
-        """Release the claim. Call this only if the current attempt has not started."""
+        """Give up the claim, normally by releasing it. Call this only if the current attempt has not started."""
         if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:
-            # This claim took the task over from a dead node. If it were released, the ledger would report the next
-            # claim as a takeover too, and the task would be blamed for a second death. So end this attempt with a retry
-            # that does not count toward the retry limit.
+            # This node took the task over from a dead node, and still holds the claim. After a release, the ledger
+            # would report the next claim as a takeover too, and the task would be blamed for a second death. So end
+            # this attempt with a retry instead, one that does not count toward the retry limit.
             deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
             self.store_retry(
                 task, 0.0, "its node died, and the node that recovered it could not start it", rule=None, deaths=deaths
@@ -86,6 +83,7 @@ class Steps:
         self.out.fails.append((task.key, task.attempt))
 
     def mark(self, task: ClaimedTask, outcome: str) -> None:
+        """Record the task's final outcome in the ledger. A task without a claim has attempt number 0."""
         task.state, task.outcome = State.MARKING, outcome
         if task.attempt:
             self.out.claimed_marks.setdefault(outcome, []).append((task.key, task.attempt))
@@ -100,22 +98,23 @@ class Steps:
     # -- executor steps
 
     def run(self, task: ClaimedTask) -> None:
-        """Start the run, or mark a cancelled task. Any check of earlier attempts must be done before this call."""
+        """Start the run, or mark the task if it is being cancelled. If `check` is needed, it must come first."""
         if task.is_being_cancelled:
             self.mark(task, Outcome.CANCELLED)
             return
         task.state, task.is_stopped = State.RUNNING, False
-        self.out.runs.append(_run_of(task, task.session, task.record.task.expires_ms))
+        self.out.runs.append(_executor_task(task, lease=task.session, expires_ms=task.record.task.expires_ms))
 
     def stop(self, task: ClaimedTask) -> None:
         """Stop the run, unless it has already been told to stop or has ended."""
-        has_ended = task.pending is not None  # `pending` holds an outcome until the run's claim is answered
+        # A run can end before the ledger has answered its claim. Its result or failure then waits in `pending`.
+        has_ended = task.pending is not None
         if not (task.is_stopped or has_ended):
             task.is_stopped = True
             self.out.stops.append(task.key)
 
     def check_after(self, task: ClaimedTask, wait_s: float) -> None:
-        """Run the check after `wait_s`, the time that an earlier attempt's effect may need to become visible."""
+        """Call `check` after `wait_s`, the time that an earlier attempt's effect may need to become visible."""
         task.unknown_answers, task.checking_since = 0, self._store.now
         if wait_s > 0:
             self._store.wait(task, State.SETTLING, self._store.now + wait_s)
@@ -123,13 +122,13 @@ class Steps:
             self.check(task)
 
     def check(self, task: ClaimedTask) -> None:
-        """Run the check.
+        """Run the handler's *check*, a function that reports whether an earlier attempt took effect.
 
-        An operator can retry a dead-lettered task under a new key, and `record.retry_of` is then the original key.
-        Until the new task may have run itself, the check asks about the original.
+        An operator can retry a dead-lettered task under a new key. If no attempt can have run under the new key yet,
+        the check is given the original key, `record.retry_of`.
         """
         task.state = State.CHECKING
-        run = _run_of(task, lease=0, expires_ms=0)
+        run = _executor_task(task, lease=0, expires_ms=0)
         if not task.may_have_run and task.record.retry_of:
             run = run._replace(key=task.record.retry_of)
         self.out.checks.append(run)
@@ -190,10 +189,14 @@ class Steps:
     # -- final steps
 
     def complete(self, record: Record) -> None:
+        """Allow the record's offset to be committed."""
         self.out.completed.setdefault(record.origin, []).append(record.offset)
 
     def finish(self, task: ClaimedTask, *, is_final: bool) -> None:
-        """Complete the task's record. `is_final` means that its key is executed, so its other records complete too."""
+        """Complete the task's record, and forget the task.
+
+        `is_final` means that the task has its final outcome, so all its other records are completed too.
+        """
         self.complete(task.record)
         self._store.remove(task)
         if task.duplicates:
@@ -206,10 +209,11 @@ class Steps:
             self._claim_next_duplicate([each for each in task.duplicates if each not in settled])
 
     def give_back(self, record: Record) -> None:
+        """Return the record to its queue, to be dispatched again."""
         self.out.unbatched.append(GiveBack(origin=record.origin, offsets=[record.offset]))
 
     def drop(self, task: ClaimedTask) -> None:
-        """Give the record back unfinished. The task must have no step in progress, and no claim to end."""
+        """Give the record back, and forget the task. It must have no step in progress, and no claim to end."""
         self.give_back(task.record)
         self._store.remove(task)
         if self._store.is_stopping:
@@ -219,7 +223,7 @@ class Steps:
             self._claim_next_duplicate(task.duplicates)
 
     def requeue(self, task: ClaimedTask) -> None:
-        """Return a task that holds no claim to its queue, or claim it to mark it if it is being cancelled."""
+        """Drop a task that holds no claim. If it is being cancelled, claim it instead, so that it can be marked."""
         if task.is_being_cancelled:
             self.claim_again(task)
         else:
@@ -233,7 +237,7 @@ class Steps:
             self.claim(task)
 
 
-def _run_of(task: ClaimedTask, lease: int, expires_ms: int) -> Task:
+def _executor_task(task: ClaimedTask, lease: int, expires_ms: int) -> Task:
     """Return the task for the executor, with the current attempt number."""
     template = task.record.task
     return _new(

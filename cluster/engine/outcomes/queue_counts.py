@@ -1,17 +1,16 @@
 """Counts each handler's waiting and running tasks, and determines why a queue is not moving.
 
-The counts come from two kinds of reports. Every node reports how many tasks its workers are running. The owner of each
-Kafka partition reports its unfinished tasks in a `QueueCount`, in three groups:
+The owner of a Kafka partition knows which of its tasks are unfinished, but not which of them are running. Its
+`QueueCount` has three groups:
 
 - `waiting`: not yet passed to a node to run.
 - `dispatched`: passed to a node, and either running or about to start.
-- `held`: set aside because another node has claimed them, or because they are *in doubt*, which means that an operator
-  must decide whether they took effect.
+- `held`: set aside because they are running elsewhere, or are *in doubt*: an operator must decide whether they took
+  effect.
 
-The `waiting` that users see is broader: it counts every unfinished task that is neither running nor in doubt.
-
-A *lane* is a class of tasks with similar cost, such as `cpu-short`. A task's `kind` names a subset of its handler's
-tasks. The enum `Kind` is unrelated: it is the type of an operator's limit.
+Separately, every node reports how many tasks its workers are running. `QueueCounter` combines the two reports into a
+`QueueView`, which shows every unfinished task as running, in doubt, or otherwise waiting. For example, with 10 tasks
+waiting, 5 dispatched and 3 running, the view shows 12 waiting and 3 running.
 """
 
 from __future__ import annotations
@@ -36,7 +35,8 @@ BUSY_AFTER_MS = 3000
 class QueueCounter:
     """Describes the queues from one count of the backlog.
 
-    `nodes` are the reports behind `backlog`, and `lane_for(handler, kind)` returns the lane of such tasks.
+    `nodes` are the reports from which `backlog` was counted. `lane_for` returns the *lane* (cost class, such as
+    `cpu-short`) of the tasks with a given handler and `kind` option.
     """
 
     def __init__(
@@ -50,13 +50,16 @@ class QueueCounter:
         self._backlog, self._nodes, self._lane_for, self._now_ms = backlog, nodes, lane_for, now_ms
         self._paused, self._paused_lanes = limits.paused_handlers(), limits.paused_lanes()
         # The operators' limits, each by handler.
-        self._node_limits, self._cluster_limits = limits.values(Kind.HANDLER), limits.values(Kind.TOTAL)
-        self._rate_limits, self._tenant_limits = limits.values(Kind.RATE), limits.values(Kind.TENANT)
+        self._node_limits = limits.values(Kind.HANDLER)
+        self._cluster_limits = limits.values(Kind.TOTAL)
+        self._rate_limits = limits.values(Kind.RATE)
+        self._tenant_limits = limits.values(Kind.TENANT)
         # By handler, the nodes that can run it. The list is empty if all nodes that have it are drained.
         self._nodes_by_handler: dict[str, list[NodeNews]] = {name: [] for node in nodes for name in node.handlers}
         for node in nodes:
-            for name in node.handlers if node.lanes else ():  # a drained node reports no lanes
-                self._nodes_by_handler[name].append(node)
+            if node.lanes:  # a drained node reports no lanes
+                for name in node.handlers:
+                    self._nodes_by_handler[name].append(node)
 
     def view(self) -> QueuesView:
         counts: dict[str, list[QueueCount]] = {name: [] for name in self._nodes_by_handler}
@@ -69,8 +72,9 @@ class QueueCounter:
         )
 
     def _queue(self, handler: str, kinds: Sequence[QueueCount]) -> QueueView:
-        """Describe one handler's queue. `kinds` has the counts for each kind of its tasks."""
-        total = reduce(add_counts, kinds, QueueCount(handler, "", "", 0, 0, 0, 0, 0))
+        """Describe one handler's queue. `kinds` has one count per `kind` option. `handler` is "" for `OTHERS`."""
+        empty = QueueCount(handler, kind="", lane="", waiting=0, dispatched=0, held=0, queues=0, since_ms=0)
+        total = reduce(add_counts, kinds, empty)
         running = sum(node.running.get(handler, 0) for node in self._nodes)
         # The reports were made at different moments, so the difference can be negative.
         not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
@@ -100,18 +104,17 @@ class QueueCounter:
             return "no-worker", "every node that has this handler is drained"
         if total.ordered == total.waiting:
             return "order-key", "waiting for earlier tasks with the same order key"
-        if limit := self._limit(handler, running):
+        if limit := self._reached_limit(handler, running):
             return limit
         if self._now_ms - total.since_ms >= BUSY_AFTER_MS:
             return "busy", f"waiting for a free worker in lane {', '.join(sorted(lanes))}"
         return "", ""
 
-    def _limit(self, handler: str, running: int) -> tuple[str, str] | None:
+    def _reached_limit(self, handler: str, running: int) -> tuple[str, str] | None:
         """Return a code and a sentence for the limit that is probably holding the handler back, or None.
 
-        Each limit is converted to the number of running tasks that it allows. The strictest one is considered first,
-        and the limit per tenant second. `running` is a momentary count that is often somewhat below the limit in
-        effect, so a limit counts as reached when about half of the allowed tasks are running.
+        To compare the cluster, node and rate limits, each is converted to the number of running tasks that it allows.
+        The strictest of the three is reported if it has been reached. Otherwise the limit per tenant is tried.
         """
         node_limit = self._node_limits.get(handler, math.inf)
         cluster_limit = self._cluster_limits.get(handler, math.inf)
@@ -128,11 +131,15 @@ class QueueCounter:
         ]
         if rate_per_minute < math.inf:
             # By Little's law, the number of running tasks is the start rate multiplied by the run time. Without a
-            # measured run time, assume that the rate allows slightly more than what is running.
+            # measured run time, assume that the rate limit is reached. The extra 0.5 lets a concurrency limit that is
+            # exactly reached rank as stricter.
             allowed = running + 0.5 if run_s is None else rate_per_minute / 60 * run_s
             limits.append((allowed, "rate-limit", f"at its rate limit of {rate_per_minute:,.8g} per minute"))
         per_tenant = (tenant_limit, "tenant-limit", f"at its concurrency limit of {tenant_limit:,} per tenant")
-        for allowed, reason, detail in (min(limits), per_tenant):
+        strictest = min(limits)
+        for allowed, reason, detail in (strictest, per_tenant):
+            # `running` is a momentary count that is often below the limit in effect, so a limit counts as reached when
+            # about half of the allowed tasks are running.
             if allowed < 2 * (running + 1):
                 return reason, detail
         return None

@@ -37,7 +37,7 @@ from quorate.cluster.engine.tables.limit_commands import (
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane, Limits
 
-# The table holds at most this many limits and this many purges. Pauses, drains and renames share a third such quota.
+# This maximum applies separately to the limits, to the purges, and to the pauses, drains and renames together.
 SUBJECTS_MAX = 1000
 HISTORY_MAX = 200
 

@@ -1,11 +1,10 @@
-"""Drains this node: it gives up leadership, its partitions and its queued tasks, and lets running tasks finish.
+"""Drains this node when an operator asks for it, so that the node can be stopped without interrupting tasks.
 
-Running tasks of a partition that is handed over are claimed, so that the next owner does not start them too. If all
-voters are drained, they keep their partitions and lend the tasks to non-voting nodes.
+A drained node lets its running tasks finish and starts no others. It withdraws the tasks that are queued in its
+executor, and hands its Kafka partitions and the Raft leadership over to other nodes.
 
-Voters are the nodes that vote in Raft, and only they own partitions. `KeyService` is this node's access to the ledger,
-the state that Raft replicates. A *claim* there gives one node the right to run a task. `flow` is the thread that starts
-tasks, and `keeper` manages this node's partitions.
+Only *voters*, the nodes that vote in Raft, can own partitions. If all voters are drained, they therefore keep their
+partitions, and pass the tasks to non-voting nodes to run.
 """
 
 from __future__ import annotations
@@ -21,13 +20,22 @@ from quorate.cluster.values.views import DrainState
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Lane
 
-HAND_OVER_S = 1.0  # per possible successor
+HAND_OVER_S = 1.0  # the timeout of each attempt to transfer leadership
 
 _log = logging.getLogger(__name__)
 
 
 class Drain:
-    """Follows the operators' drain setting for `node`, which is this node's peer address."""
+    """Starts and ends the drain of this node.
+
+    Args:
+        node: This node's peer address.
+        limits: Returns the operators' settings, which include the drained nodes.
+        ledger: This node's member of the Raft group.
+        executor: Runs this node's tasks.
+        flow: The thread that passes tasks to the executor.
+        keeper: Acquires and hands over this node's partitions.
+    """
 
     def __init__(
         self,
@@ -44,14 +52,14 @@ class Drain:
 
     @property
     def state(self) -> DrainState:
-        """Whether this node is not drained, is still handing over partitions or running tasks, or is done."""
+        """The progress of the drain. It is done when no handover of a partition is pending and no task is in flight."""
         if not self._is_drained:
             return DrainState.NONE
         is_done = self._keeper.has_drained and not self._flow.keys_in_flight(1)
         return DrainState.DONE if is_done else DrainState.UNDER_WAY
 
     def apply(self) -> None:
-        """Apply the setting. Call this about once per second, and after an operator's change."""
+        """Apply the operators' drain setting. Call this about once per second, and whenever the setting changes."""
         drained = drained_nodes(self._limits())
         is_drained = self._node in drained
         self._flow.is_drained = is_drained
@@ -66,6 +74,8 @@ class Drain:
     def _hand_over_leadership(self, drained: frozenset[str]) -> None:
         """Transfer leadership to a voter that is not drained. If there is none, this node stays the leader."""
         if self._ledger.statistics().is_leader:
-            for successor in sorted({*self._ledger.members()} & self._ledger.linked() - drained):
+            voters = set(self._ledger.members())
+            connected = self._ledger.linked()
+            for successor in sorted((voters & connected) - drained):
                 if self._ledger.hand_over(successor, timeout_s=HAND_OVER_S):
                     return

@@ -1,9 +1,13 @@
-"""Determines task states from the ledger, this node's tasks in flight and what the other nodes report.
+"""Answers queries about the states and results of tasks, each of which is identified by its integer key.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. It has a *mark* with the outcome of
-each finished task, by the task's integer key. It also has a *claim* for each task that a node, identified by its
-*session*, has taken to run. First runs of at-least-once tasks have no claim, so only their node knows of them. Delayed
-tasks are looked up in the *delay tiers*, the topics in which they wait.
+No single place knows the state of every task, so `NodeTasks` combines these sources:
+
+1. The *ledger*, the state that Raft replicates, has the outcome of each finished task. The task's result or error is
+   stored in Kafka.
+2. For an unfinished task, the ledger may have a *claim*, which names the node that took the task to run it.
+3. First runs of at-least-once tasks usually have no claim. They are known only from the tasks in flight that each node
+   reports.
+4. A task that is not running may be delayed. Its due time is looked up in the Kafka topics in which such tasks wait.
 """
 
 from __future__ import annotations
@@ -29,20 +33,30 @@ from quorate.consensus import Claim, ClaimState, KeyService, Outcome
 from quorate.executor import encode_value
 
 WAIT_POLL_S = 0.001
-RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the marks
+RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the ledger
 NONE_RESULT = encode_value(None)  # None is not stored in Kafka
 IN_FLIGHT_MAX = 100_000
 STATUS_EXPIRES_S = 10.0  # another node's report of its running tasks is ignored after this long
+_NOTHING_FOUND = Found()
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
 SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
+# Any other outcome is reported as `TaskState.DEAD`.
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
 
 class NodeTasks:
-    """Answers queries about tasks. Setting `is_stopping` makes `wait` return early.
+    """Answers queries about tasks anywhere in the cluster.
 
-    `loss` returns what is known about an earlier ledger that was lost, if there was one.
+    Args:
+        name: This node's name.
+        ledger: This node's access to the ledger.
+        flow: Knows the tasks in flight on this node.
+        results: Reads results and errors from Kafka.
+        reports: The progress and output of this node's tasks.
+        delays: Finds delayed tasks.
+        is_stopping: Makes `wait` return early when it is set.
+        loss: If the cluster lost its ledger and started a new one, returns what is known about the old one's tasks.
     """
 
     def __init__(
@@ -66,8 +80,8 @@ class NodeTasks:
         deadline = time.monotonic() + timeout_s
         cache = _RequestCache(self._ledger, self._name)
         statuses = [self._status(key, cache, with_result, timeout_s) for key in keys]
-        if cache.spans:
-            fetched = self._results.fetch(cache.spans, max(0.1, deadline - time.monotonic()))
+        if cache.results_to_fetch:
+            fetched = self._results.fetch(cache.results_to_fetch, max(0.1, deadline - time.monotonic()))
             for index, one in enumerate(statuses):
                 if (found := fetched.get(one.key)) is not None:
                     statuses[index] = replace(one, result=found.value, is_result_gone=found.is_gone)
@@ -102,26 +116,25 @@ class NodeTasks:
                 return self._with_result(done, cache, timeout_s) if with_result else done
             case _:
                 error = self._results.error(key)
-                if error is None and self._has_read_results(cache, timeout_s):
+                if error is None and self._wait_for_reader(cache, timeout_s):
                     error = self._results.error(key)
                 reason, classes = error or ("the reason is no longer stored", ())
                 return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
 
     def _with_result(self, done: TaskStatus, cache: _RequestCache, timeout_s: float) -> TaskStatus:
-        """Add a finished task's result, or note in `cache.spans` where in Kafka it must be read."""
+        """Add a finished task's result, or add its location in Kafka to `cache.results_to_fetch`."""
         found = self._results.find(done.key)
-        # An empty `Found` means that either the task returned None, or the reader has not reached its result yet.
-        if found == Found():
-            if not self._has_read_results(cache, timeout_s):
+        if found == _NOTHING_FOUND:  # either the task returned None, or the reader has not reached its result yet
+            if not self._wait_for_reader(cache, timeout_s):
                 return done
             found = self._results.find(done.key)
         if found.spans:
-            cache.spans[done.key] = found.spans
+            cache.results_to_fetch[done.key] = found.spans
             return done
-        value = NONE_RESULT if found == Found() else found.value
+        value = NONE_RESULT if found == _NOTHING_FOUND else found.value
         return replace(done, result=value, is_result_gone=found.is_gone)
 
-    def _has_read_results(self, cache: _RequestCache, timeout_s: float) -> bool:
+    def _wait_for_reader(self, cache: _RequestCache, timeout_s: float) -> bool:
         """Wait, once per call, for the result reader to catch up, and return whether it has."""
         if cache.has_read_results is None:
             cache.has_read_results = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
@@ -129,13 +142,14 @@ class NodeTasks:
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
-        ended, open_keys = self._ledger.tally(keys)
-        cache, claims = _RequestCache(self._ledger, self._name), self._ledger.claims_among(open_keys)
+        ended, unfinished = self._ledger.tally(keys)
+        cache = _RequestCache(self._ledger, self._name)
+        claims = self._ledger.claims_among(unfinished)
         in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
-        unclaimed = in_flight.intersection(open_keys) - {claim.key for claim in claims}
-        states = Counter(self._state(claim, cache) for claim in claims)
+        unclaimed = in_flight.intersection(unfinished) - {claim.key for claim in claims}
+        states = Counter(self._claimed_state(claim, cache) for claim in claims)
         states[TaskState.RUNNING] += len(unclaimed)
-        known = states[TaskState.RUNNING] + states[TaskState.RETRYING] + states[TaskState.IN_DOUBT]
+        not_waiting = states[TaskState.RUNNING] + states[TaskState.RETRYING] + states[TaskState.IN_DOUBT]
         counts = TaskCounts(
             done=ended[Outcome.DONE],
             dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
@@ -144,27 +158,27 @@ class NodeTasks:
             in_doubt=states[TaskState.IN_DOUBT],
             retrying=states[TaskState.RETRYING],
             running=states[TaskState.RUNNING],
-            waiting=len(open_keys) - known,
+            waiting=len(unfinished) - not_waiting,
         )
-        return counts, open_keys
+        return counts, unfinished
 
-    def _state(self, claim: Claim, cache: _RequestCache) -> TaskState:
+    def _claimed_state(self, claim: Claim, cache: _RequestCache) -> TaskState:
         """Return the state of a claimed task."""
         node, is_open = cache.session_names(claim.session)
-        waiting = TaskStatus(key=claim.key, state=TaskState.WAITING)
-        return claimed_status(waiting, claim, is_open=is_open, node=node, why="").state
+        default = TaskStatus(key=claim.key, state=TaskState.WAITING)
+        return claimed_status(default, claim, is_open=is_open, node=node, why="").state
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
-        """Wait until the keys are executed, and return those that still are not."""
+        """Wait until the tasks have finished, and return the keys of those that still have not."""
         deadline = time.monotonic() + timeout_s
         pause_s = WAIT_POLL_S
-        open_keys = list(keys)
-        self._flow.note_waiter()
+        unfinished = list(keys)
+        self._flow.note_waiter()  # for a while, this node then sends outcomes to the ledger without delay
         while True:
-            done = self._ledger.executed(open_keys)
-            open_keys = [key for key, is_done in zip(open_keys, done, strict=True) if not is_done]
-            if not open_keys or time.monotonic() >= deadline or self._is_stopping.is_set():
-                return open_keys
+            done = self._ledger.executed(unfinished)
+            unfinished = [key for key, is_done in zip(unfinished, done, strict=True) if not is_done]
+            if not unfinished or time.monotonic() >= deadline or self._is_stopping.is_set():
+                return unfinished
             time.sleep(min(pause_s, max(0.0, deadline - time.monotonic())))
             pause_s = min(pause_s * 1.25, 0.1)
 
@@ -197,13 +211,13 @@ class NodeTasks:
 
 
 class _RequestCache:
-    """Caches the lookups of one call, each made only if a key needs it."""
+    """The state of one query: lookups that are made only once and on demand, and the results still to be read."""
 
     def __init__(self, ledger: KeyService, own_name: str) -> None:
         self._ledger = ledger
         self.session_names = SessionNames(ledger, own_name)
         self.has_read_results: bool | None = None
-        self.spans: dict[int, Sequence[Span]] = {}
+        self.results_to_fetch: dict[int, Sequence[Span]] = {}  # by key, the ranges of Kafka records to read
 
     @cached_property
     def doubt_reasons(self) -> dict[int, str]:
