@@ -1,17 +1,16 @@
 """The index of all unfinished tasks in the partitions that a node owns, and the cache of their bodies.
 
-A *queue* is the tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant. An
-*assignment* is one numbered period in which this node owns a partition. An unfinished (*open*) task is either *waiting*
-or *taken* by the dispatcher, which later completes it or gives it back. A task's *body* is its record's key and value.
+A node scans each of its Kafka partitions in offset order, but runs the tasks in a different order. The index therefore
+sorts the scanned tasks into *queues*: tasks with the same handler, priority, tenant and other fields of `QueueId`. The
+part of a queue that lies in one partition is a `Subqueue`. A task waits there until the dispatcher takes it, and stays
+in the index until the dispatcher completes it. The dispatcher may instead give the task back, to wait again.
 
-The index has a `Subqueue` for each queue and partition, in which a waiting task costs a few bits or bytes of a roaring
-bitmap. Bodies are cached as they are scanned. When the cache is full, they are dropped from the tails of the deepest
-queues, so a short queue never waits for Kafka. Dropped bodies are read again in ranges, shortly before the dispatcher
-needs them.
+A backlog can be much larger than memory. The index keeps the offsets of all unfinished tasks, in compressed bitmaps
+named `open`, but caches only some of their *bodies* (record keys and values). Bodies are cached as they are scanned.
+When the cache is full, they are dropped from the tails of the subqueues that have the most, so a short queue never
+waits for Kafka. Dropped bodies are read again shortly before the dispatcher needs them.
 
-A task that may already have started elsewhere must be *claimed* in the ledger (the state that Raft replicates) before
-it runs. That applies to a task that was taken back from another node, and to a *suspect*. If a partition's previous
-owner died, the first tasks of each of its queues are suspects, because that owner may have been running them.
+Partitions are identified by *assignment*: a number for one period in which this node owns the partition.
 """
 
 from __future__ import annotations
@@ -30,10 +29,12 @@ from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
 from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 
-SUSPECTS_MAX = 500  # how many tasks at the head of each subqueue are suspects after an owner died
+# If a partition's previous owner died, it may have been running the first tasks of each subqueue. This many of them are
+# treated as *suspects*, which may already have started.
+SUSPECTS_MAX = 500
 READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
 PROTECTED_S = 1.0  # a queue that was served or read this recently keeps its prefetched bodies
-EVICT_TO = 0.9  # of the budget, so that evictions are rare
+EVICT_TO = 0.9  # eviction shrinks the cache to this fraction of its limit, so that evictions are rare
 KAFKA_RECORD_BYTES = 20  # the key and framing of a record in the log
 
 
@@ -42,8 +43,8 @@ class Index:
 
     Attributes:
         partitions: The partitions by assignment number.
-        queues: The subqueues of each queue by assignment number, grouped by handler and priority.
-        waiting: The number of waiting tasks by handler and kind.
+        queues: The subqueues, as `queues[handler, priority][queue][assignment]`.
+        waiting: The number of waiting tasks by handler and kind (a named subset of the handler's tasks).
         woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies, in the order in which they asked.
         cache_bytes: The size limit of the body cache.
@@ -57,9 +58,10 @@ class Index:
         self.waiting: Counter[tuple[str, str]] = Counter()
         self.woken: dict[QueueId, None] = {}
         self.to_prefetch: dict[Subqueue, None] = {}
-        self.cache_bytes, self.cached_bytes = cache_bytes, 0
+        self.cache_bytes = cache_bytes
+        self.cached_bytes = 0
         self._to_claim: dict[int, BitMap64] = {}  # by assignment: offsets that another node may have started
-        self._evict_s = float("-inf")  # no eviction is tried before this time
+        self._no_eviction_until = float("-inf")
 
     def subqueues(self) -> Iterator[Subqueue]:
         return (subqueue for partition in self.partitions.values() for subqueue in partition.subqueues.values())
@@ -94,7 +96,10 @@ class Index:
         )
 
     def open(self, opened: Opened, now: float) -> None:
-        """Add a newly owned partition, with the unfinished offsets in the checkpoint that an owner saved, if any."""
+        """Add a newly owned partition, and load its checkpoint if it has one.
+
+        A checkpoint is an earlier owner's list of unfinished offsets, which saves scanning those records again.
+        """
         partition = self.partitions[opened.partition.assignment] = Partition(opened, now)
         if opened.checkpoint is None:
             return
@@ -106,16 +111,17 @@ class Index:
                 subqueue.open, subqueue.uncached = unfinished, unfinished.copy()
                 subqueue.since_ms, subqueue.record_bytes = since_ms, record_bytes
                 partition.open |= unfinished
-                self._count(subqueue, len(unfinished))
+                self._adjust_waiting(subqueue, len(unfinished))
         # The scan resumes at the checkpoint's position, and the records before it count as already scanned.
-        partition.advance(opened.checkpoint.position, opened.checkpoint.finished_bytes + partition.live_bytes())
+        scanned_bytes = opened.checkpoint.finished_bytes + partition.live_bytes()
+        partition.advance(opened.checkpoint.position, scanned_bytes)
 
     def close(self, assignment: int) -> None:
         """Drop a partition that this node no longer owns, with all its tasks."""
         partition = self.partitions.get(assignment)
         if partition is not None:
             for subqueue in list(partition.subqueues.values()):
-                self._count(subqueue, -subqueue.waiting)
+                self._adjust_waiting(subqueue, -subqueue.waiting)
                 self._forget(partition, subqueue)
             del self.partitions[assignment]
             self._to_claim.pop(assignment, None)
@@ -134,15 +140,16 @@ class Index:
             partition.open |= offsets
             partition.changes += 1
             self.cached_bytes += subqueue.cached_bytes - bytes_before
-            self._count(subqueue, len(offsets))
+            self._adjust_waiting(subqueue, len(offsets))
             total_bytes += size
         partition.advance(scanned.position, total_bytes)
         self.trim_cache(now)
 
     def oldest_variant(self, queue: QueueId) -> QueueId:
-        """Return `queue`, or its twin if the twin's cached tasks are older.
+        """Return `queue` or its twin, whichever has the older cached tasks. If `queue` has none cached, return it.
 
-        Tasks with and without an expiry time form twin queues that differ only in `expires`. Neither has priority.
+        Twins are two queues that differ only in whether their tasks have an expiry time (`QueueId.expires`). That
+        difference should not affect which task runs first.
         """
         if len(self.queues.get((queue.handler, queue.priority), ())) < 2:  # there is no twin
             return queue
@@ -153,7 +160,11 @@ class Index:
         return oldest.origin.queue
 
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
-        """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached."""
+        """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached.
+
+        The result also says which tasks may have started on another node (`must_claim`, `suspect_below`). Before the
+        caller runs those, it must *claim* them: obtain the sole right to run them from the Raft group.
+        """
         subqueues = self.subqueues_of(queue)
         ready = [subqueue for subqueue in subqueues if subqueue.cached]
         records = None
@@ -163,7 +174,7 @@ class Index:
             bytes_before = subqueue.cached_bytes
             _, offsets, keys, values = subqueue.take(count, bytes_max)
             self.cached_bytes += subqueue.cached_bytes - bytes_before
-            self._count(subqueue, -len(offsets))
+            self._adjust_waiting(subqueue, -len(offsets))
             partition = self.partitions[subqueue.origin.assignment]
             to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
@@ -184,8 +195,8 @@ class Index:
         bytes_before = subqueue.cached_bytes
         found = subqueue.remove_waiting(BitMap64(offsets))
         self.cached_bytes += subqueue.cached_bytes - bytes_before
-        self._count(subqueue, -len(found))
-        self.woken[subqueue.origin.queue] = None  # removing a task also drops the bodies that were cached with it
+        self._adjust_waiting(subqueue, -len(found))
+        self.woken[subqueue.origin.queue] = None  # the bodies of neighboring tasks may have left the cache too
         return found
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
@@ -211,14 +222,14 @@ class Index:
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int], *, must_claim: bool = False) -> None:
         """Let tasks that were taken wait again, in their original order.
 
-        With `must_claim`, another node may have started them, so they run only once the ledger grants a claim.
+        With `must_claim`, another node may have started them, so they must be claimed (see `take`).
         """
         subqueue = self.subqueue(origin)
         if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
             subqueue.uncached |= returned
             # The background pass over long-waiting tasks (`sweep.py`) must look at these offsets again.
             subqueue.swept_below = min(subqueue.swept_below, returned.min())
-            self._count(subqueue, len(returned))
+            self._adjust_waiting(subqueue, len(returned))
             if must_claim:
                 self._to_claim.setdefault(origin.assignment, BitMap64()).update(returned)
 
@@ -253,18 +264,20 @@ class Index:
         return Vanished(subqueue.origin, len(vanished)) if vanished else None
 
     def trim_cache(self, now: float) -> None:
-        """If the cache exceeds its budget, drop bodies from the tails of the subqueues that have the most."""
-        if self.cached_bytes <= self.cache_bytes or now < self._evict_s:
+        """If the cache exceeds its limit, drop bodies from the tails of the subqueues that have the most."""
+        if self.cached_bytes <= self.cache_bytes or now < self._no_eviction_until:
             return
         for subqueue in sorted(self.subqueues(), key=attrgetter("cached_bytes"), reverse=True):
-            excess, bytes_before = self.cached_bytes - int(EVICT_TO * self.cache_bytes), subqueue.cached_bytes
-            if excess <= 0:
+            excess_bytes = self.cached_bytes - int(EVICT_TO * self.cache_bytes)
+            bytes_before = subqueue.cached_bytes
+            if excess_bytes <= 0:
                 return
-            protected = 2 * PREFETCH_BYTES if now - subqueue.used_s < PROTECTED_S else 0
-            subqueue.evict(min(excess, bytes_before - protected))
+            was_used_recently = now - subqueue.used_s < PROTECTED_S
+            protected_bytes = 2 * PREFETCH_BYTES if was_used_recently else 0
+            subqueue.evict(min(excess_bytes, bytes_before - protected_bytes))
             self.cached_bytes += subqueue.cached_bytes - bytes_before
-        if self.cached_bytes > self.cache_bytes:
-            self._evict_s = now + PROTECTED_S / 10
+        if self.cached_bytes > self.cache_bytes:  # the remaining bodies are protected, so pause before trying again
+            self._no_eviction_until = now + PROTECTED_S / 10
 
     def _cache_bodies(self, subqueue: Subqueue, group: RecordGroup, now: float) -> None:
         if group.offsets:
@@ -284,23 +297,23 @@ class Index:
             subqueue = partition.subqueues[queue] = Subqueue(
                 RecordOrigin(queue, *partition.id), suspects=suspects, now=now
             )
-            group = self.queues.setdefault((queue.handler, queue.priority), {})
-            group.setdefault(queue, {})[partition.id.assignment] = subqueue
+            by_queue = self.queues.setdefault((queue.handler, queue.priority), {})
+            by_queue.setdefault(queue, {})[partition.id.assignment] = subqueue
         return subqueue
 
     def _forget(self, partition: Partition, subqueue: Subqueue) -> None:
         queue = subqueue.origin.queue
-        group = self.queues[queue.handler, queue.priority]
-        del partition.subqueues[queue], group[queue][partition.id.assignment]
-        if not group[queue]:
-            del group[queue]
-        if not group:
+        by_queue = self.queues[queue.handler, queue.priority]
+        del partition.subqueues[queue], by_queue[queue][partition.id.assignment]
+        if not by_queue[queue]:
+            del by_queue[queue]
+        if not by_queue:
             del self.queues[queue.handler, queue.priority]
         self.cached_bytes -= subqueue.cached_bytes
         self.to_prefetch.pop(subqueue, None)
 
-    def _count(self, subqueue: Subqueue, change: int) -> None:
-        """Adjust `waiting` by `change` tasks, and wake the queue if it has gained some."""
+    def _adjust_waiting(self, subqueue: Subqueue, change: int) -> None:
+        """Adjust `waiting` by `change` tasks, and add the queue to `woken` if it has gained some."""
         queue = subqueue.origin.queue
         handler_kind = queue.handler, queue.kind
         self.waiting[handler_kind] += change
@@ -311,6 +324,9 @@ class Index:
 
 
 def _wants_range(subqueue: Subqueue, first: int) -> bool:
-    """Return whether a subqueue should keep bodies from a range, starting at `first`, that was read for another."""
-    is_next = bool(subqueue.uncached) and subqueue.uncached.min() >= first
-    return is_next and subqueue.cached < 4 * subqueue.read_ahead and subqueue.cached_bytes < PREFETCH_BYTES
+    """Return whether a subqueue should cache its bodies from a range that was read for another subqueue.
+
+    The range starts at offset `first`. It is of no use yet if the subqueue lacks an earlier body.
+    """
+    leaves_no_gap = bool(subqueue.uncached) and subqueue.uncached.min() >= first
+    return leaves_no_gap and subqueue.cached < 4 * subqueue.read_ahead and subqueue.cached_bytes < PREFETCH_BYTES

@@ -1,30 +1,23 @@
 """The entry point of dispatching: decides which of a node's queued tasks start next.
 
-A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. There they are sorted into
-*queues*: tasks with the same handler, kind (a named subset of the handler's tasks), priority and tenant. When workers
-are free, the `Dispatcher` chooses a queue, and `TaskQueues` *delivers* its first tasks to the code that runs them. That
-code later *completes* each record, so that its offset may be committed, or *gives it back* to be dispatched again.
+Kafka returns records in offset order, but a node must choose tasks by handler, priority and tenant. It therefore keeps
+an in-memory *index* of the unfinished tasks in its partitions, where tasks that share these properties form a
+*queue*. When workers are free, the `Dispatcher` chooses a queue, and `TaskQueues` delivers its first tasks to the code
+that runs them. That code later completes each record, so that its offset may be committed, or gives it back to wait
+again.
 
     Kafka -> Index -> Dispatcher -> Deliver -> (the task runs) -> complete -> commit to Kafka
-               |          ^
-             Lender    Borrower
 
-The index caches only some of the record values, or *bodies*. The others are read from Kafka again when they are needed.
+Tasks also arrive from two other sources. Delayed tasks come from a delay topic when they are due. And a node with free
+workers can ask another node for some of its waiting tasks, which it receives as a *loan*.
 
-Besides the index, tasks have two other sources. Delayed tasks come from a delay topic, or *tier*, when they are due.
-And nodes share work: a node *offers* its waiting tasks, a node with free workers *asks* for some, and the answer is a
-*loan*. In the background, a *sweep* (`sweep.py`) removes cancelled and expired tasks from queues that do not move, and
-may copy long-waiting records to the end of the log.
+One task can reach several nodes, or be stored in several records. Before a record is delivered or lent, `_admit`
+therefore looks up the task's key (its ID) in the *ledger*, the state that Raft replicates:
 
-The same task can therefore be in several records, and its record can be read by several nodes. The *ledger*, the state
-that Raft replicates, keeps it from running twice. For each *key* (task ID), the ledger records whether the task is
-*executed* (finished, with any outcome), and whether a node has *claimed* the sole right to run it. Before a record is
-delivered or lent, `_admit` looks up its key:
-
-- If the task is executed, the record is completed without running.
-- If the task is running elsewhere or awaits an operator's decision, the record is *held* outside its queue. The
-  counters call such a record "parked".
-- Otherwise the record passes, together with the ledger's earlier claim on its key, if there is one.
+- If the task has already finished, the record is completed without running.
+- If the task is running elsewhere or awaits an operator's decision, the record is held outside its queue. The counters
+  call such a record "parked".
+- Otherwise the record is admitted.
 """
 
 from __future__ import annotations
@@ -64,11 +57,11 @@ from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim
 
-# A task is in flight from when it is delivered or asked for until it is completed or given back.
+# A task is in flight from its delivery, or the request to borrow it, until it is completed or given back.
 HANDLER_IN_FLIGHT_MAX = 20_000
 BATCH_BYTES = 4 << 20
 UNREADABLE_BATCH = 500
-# The interval between two passes over all queues (`_review`). It grows with the number of queues.
+# The interval between two passes over all queues (`_review_queues`). It grows with the number of queues.
 REVIEW_S = 0.25
 REVIEW_S_PER_QUEUE = 0.0001
 
@@ -79,25 +72,41 @@ class TaskQueues:
     The caller passes in events as they arrive, calls `dispatch` when workers are free, and calls `turn` regularly for
     the periodic work. It carries out the instructions that one call returns before it makes the next call.
 
-    `now` is monotonic time in seconds, and `wall_ms` is the wall clock. `slots` is the free capacity of this node's
-    workers. `first_loan` is the number of this node's first request for a loan, and must differ between processes.
+    In all methods, `now` is monotonic time in seconds, `wall_ms` is the wall clock, and `slots` is the free capacity of
+    this node's workers.
+
+    Args:
+        cache_bytes: The size of the index's cache of record contents, or *bodies*. Bodies that do not fit are read from
+            Kafka again when they are needed.
+        first_loan: The number from which this node numbers its requests for loans. It must differ between processes.
 
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
-        tenants: The per-tenant concurrency limits. The caller obtains this node's shares of them from the ledger.
+        tenants: The per-tenant concurrency limits. The nodes divide each limit among themselves, and the caller obtains
+            this node's share from the ledger.
         counters: Event counts by name.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
         self._ledger, self._node = ledger, node
-        self._index, self._dispatcher, self._held = Index(cache_bytes), Dispatcher(), HeldRecords(ledger)
-        self._lender, self._borrower = Lender(self._index, ledger, node), Borrower(first_loan)
+        self._index = Index(cache_bytes)
+        self._dispatcher = Dispatcher()
+        self._held = HeldRecords(ledger)
+        self._lender = Lender(self._index, ledger, node)
+        self._borrower = Borrower(first_loan)
+        # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
+        # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
+        # others to the end of their partition so that the committed offset can advance.
         self._sweep = Sweep(self._index, self._ordering, ledger, node, self._is_busy)
+        # Plans the reads from Kafka by offset: for the cache, the sweep, and loans that arrive without bodies.
         self._rereads = Rereads(self._index, self._sweep)
+        # Reports the offsets to commit, hands partitions over, and builds `summary`.
         self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
-        self.tenants, self.summary, self.counters = TenantLimits(), IndexSummary(), self._sweep.counters
+        self.tenants = TenantLimits()
+        self.summary = IndexSummary()
+        self.counters = self._sweep.counters
         self.open_offsets = self._index.open_offsets
         self._rules = node.rules  # the operators' pauses, purges, renames and tenant limits
         self._session = ledger.session  # the node's leased membership in the ledger
@@ -108,7 +117,7 @@ class TaskQueues:
         self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
 
     def waiting(self) -> Counter[tuple[str, str]]:
-        """Return how many tasks wait here or are offered by other nodes, by handler and kind."""
+        """Return how many tasks wait here or could be borrowed, by handler and kind (a subset of its tasks)."""
         return self._index.waiting + self._borrower.offered()
 
     @property
@@ -127,8 +136,8 @@ class TaskQueues:
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
-        times = self._lender.next_offer_s, self._held.next_poll_s, self._ordering.next_poll_s
-        return min([longest_s, *(max(0.0, at - now) for at in times if at is not None)])
+        due_times = self._lender.next_offer_s, self._held.next_poll_s, self._ordering.next_poll_s
+        return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
     def handle_log_event(
         self, event: LogEvent, now: float, wall_ms: int, *, is_connected: bool = True
@@ -136,7 +145,7 @@ class TaskQueues:
         """Handle an event from Kafka. `is_connected` says whether the local replica of the ledger is current.
 
         An *assignment* is one period of owning a partition. When it is about to end (`Leaving`) or has ended
-        (`Closed`), `Revoke` keeps its tasks that are already delivered from starting.
+        (`Closed`), `Revoke` tells the caller not to start the tasks that were delivered from that partition.
         """
         self._now, self._wall_ms = now, wall_ms
         match event:
@@ -162,7 +171,7 @@ class TaskQueues:
         return self._take_instructions()
 
     def receive(self, peer: str, data: bytes, now: float, wall_ms: int, *, may_lend: bool) -> list[Instruction]:
-        """Handle a message from another node."""
+        """Handle another node's message about lending or borrowing tasks."""
         self._now, self._wall_ms = now, wall_ms
         match message := loans.decode_message(data):
             case loans.Offers():
@@ -176,7 +185,10 @@ class TaskQueues:
         return self._take_instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
-        """Start as many due tasks from a delay topic as the free slots allow. The others go to the task topic."""
+        """Start as many due tasks from a delay topic (a *tier*) as the free slots allow.
+
+        The others are returned in a `TierResult`, and go to the task topic.
+        """
         queue, count = records.origin.queue, 0
         if slots is not None and self._may_run(queue) and not self._is_restricted(queue):
             count = slots.room(queue.handler, queue.kind)
@@ -202,20 +214,25 @@ class TaskQueues:
         return self._take_instructions()
 
     def copied(self, copy: Copy, positions: Sequence[int]) -> None:
-        """Remove the original records at these positions in `copy`, now that Kafka has replicated their copies."""
+        """Forget the records at these positions in `copy`, now that Kafka has replicated the sweep's copies of them."""
         offsets = {copy.offsets[at] for at in positions}
         self._sweep.copies_in_flight -= len(positions)
         self._index.remove(copy.origin, list(offsets))
         self._ordering.remove(copy.origin, offsets)
         keys = keys_or_zeros([copy.keys[at] for at in positions])
-        self._held.discard(keys, lambda entry: entry[0] == copy.origin and entry[1] in offsets)
+
+        def was_copied(held: tuple[RecordOrigin, int]) -> bool:
+            origin, offset = held
+            return origin == copy.origin and offset in offsets
+
+        self._held.discard(keys, was_copied)
 
     def ran(self, queue: QueueId, extra_s: float) -> None:
         """Charge a tenant, for fair scheduling, with the time that its task ran longer than the handler's mean."""
         self._dispatcher.correct(queue, extra_s)
 
     def dispatch(self, slots: Slots, bytes_max: int, now: float, wall_ms: int) -> list[Instruction]:
-        """Deliver or ask for as many tasks as the free slots allow, with bodies of about `bytes_max` bytes at most."""
+        """Deliver or ask to borrow tasks to fill the free slots, with bodies of about `bytes_max` bytes at most."""
         self._now, self._wall_ms, self._bytes_left = now, wall_ms, bytes_max
         self._refresh_rules()
         self._wake()
@@ -236,15 +253,15 @@ class TaskQueues:
     def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
         """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
         self._now, self._wall_ms, out = now, wall_ms, self._out
-        # Loans end with the session in which they were borrowed.
+        # Borrowed tasks must not start once the session in which they were borrowed has ended.
         if self._session != (session := self._ledger.session):
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
         self._refresh_rules()
-        finished, free = self._held.poll(self._is_busy, now)
+        finished, unblocked = self._held.poll(self._is_busy, now)
         for origin, offset in finished:
             self._index.complete(origin, [offset])
-        for origin, offset in free:
+        for origin, offset in unblocked:
             self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
@@ -252,7 +269,7 @@ class TaskQueues:
             self._count_in_flight(ask.queue, -ask.tasks)
         self._lender.settle(now)
         if now >= self._next_review_s:
-            self._review(is_connected=is_connected)
+            self._review_queues(is_connected=is_connected)
         out += self._upkeep.progress(now)
         out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
         out += self._borrower.report(now)
@@ -264,8 +281,8 @@ class TaskQueues:
             self._rules, self._next_review_s = self._node.rules, self._now
             self.tenants.wake_all()
 
-    def _review(self, *, is_connected: bool) -> None:
-        """Prune the dispatcher, plan the sweeps and update `summary`."""
+    def _review_queues(self, *, is_connected: bool) -> None:
+        """Remove empty queues from the dispatcher, plan the sweeps and update `summary`."""
         self._wake()
         self._dispatcher.prune(lambda queue: self._index.waiting_in(queue) > 0 or self._borrower.is_offered(queue))
         if is_connected:
@@ -289,13 +306,13 @@ class TaskQueues:
     def _is_restricted(self, queue: QueueId) -> bool:
         """Return whether the queue's tasks must run in order, or count toward a tenant's limit.
 
-        Such a task must have ended before another may start in its place. It is therefore always claimed: if a node
-        loses its lease, it stops its claimed runs, so they cannot overlap with tasks that other nodes then start.
+        Such a task must end before the next one may start, even on another node. It therefore runs under a *claim*, the
+        ledger's grant of the sole right to run it, because a node that loses its lease stops its claimed tasks.
         """
         return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
 
     def _take(self, slots: Slots, queue: QueueId, count: int) -> int:
-        """Start or ask for up to `count` tasks of a queue. Return how many, or 0 if the queue has none for now."""
+        """Start or ask to borrow up to `count` tasks of a queue. Return how many, or 0 if it has none for now."""
         tenant_limit = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
         if tenant_limit:
             handler_kind = queue.handler, queue.kind
@@ -322,8 +339,8 @@ class TaskQueues:
     def _take_local(self, queue: QueueId, count: int) -> int:
         """Start up to `count` tasks from this node's own partitions, and return how many."""
         # Tasks with and without an expiry time are in separate queues. Take from the one with the older tasks.
-        oldest = self._index.oldest_variant(queue)
-        records = self._ordering.take(oldest, count, min(BATCH_BYTES, self._bytes_left), self._now, self._wall_ms)
+        older_queue = self._index.oldest_variant(queue)
+        records = self._ordering.take(older_queue, count, min(BATCH_BYTES, self._bytes_left), self._now, self._wall_ms)
         if records is None:
             return 0
         self._bytes_left -= sum(map(len, records.values))
@@ -344,7 +361,10 @@ class TaskQueues:
         return len(records.offsets)
 
     def _admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
-        """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims."""
+        """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims.
+
+        A claim gives one node the sole right to run a task. A key is *executed* once its task has finished.
+        """
         origin, keys = records.origin, keys_or_zeros(records.keys)
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
         executed = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
@@ -353,7 +373,8 @@ class TaskQueues:
         # A lent key neither starts nor is lent again, and a key in flight here is not lent.
         if is_lending or self._lender.keys:
             to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
-        if self._sweep.copied_busy:  # a sweep's copy of a task that is still in flight waits for that task
+        # If the sweep copied a record while its task was in flight or lent, hold the copy for as long as that lasts.
+        if self._sweep.copied_busy:
             to_hold.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
         if to_hold or any(executed):
             rows = list(zip(keys, records.offsets, executed, strict=True))
@@ -368,13 +389,13 @@ class TaskQueues:
             and origin.source is Source.INDEX
             and (subqueue := self._index.subqueue(origin)) is not None
         ):
-            # The partition's previous owner died, and may have been running the first tasks of each queue. A fixed
-            # number of them are *suspects*, which must be claimed. These records use up part of that number.
+            # The partition's previous owner died, and may have been running the first tasks of each queue, so those
+            # must be claimed. `suspects` counts how many of them are left.
             subqueue.suspects -= len(keys)
         return records, keys, claims
 
     def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
-        """Hold `(key, offset)` pairs until their keys are free. Borrowed and delayed records go back instead."""
+        """Hold `(key, offset)` pairs outside their queue. Borrowed and delayed records return to their source."""
         if origin.source is not Source.INDEX:
             self._settle(origin, [offset for _, offset in rows], is_finished=False)
             return
@@ -442,7 +463,7 @@ class TaskQueues:
                 self._start_borrowed(purpose.records, fetched)
 
     def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:
-        """Start the tasks of a loan whose bodies were read from Kafka, and return those that were not found."""
+        """Start the tasks of a loan whose bodies were read from Kafka, and give back those that were not found."""
         # Match the key too, because an offset may hold another record after a broker failover.
         groups = (group for group in fetched.groups if group.queue == records.origin.queue)
         found = {
@@ -466,6 +487,7 @@ class TaskQueues:
             self.tenants.add_running(queue, change)
 
     def _is_busy(self, key: int) -> bool:
+        """Return whether the task is in flight on this node or lent to another."""
         return key in self._node.in_flight or key in self._lender.keys
 
     def _take_instructions(self) -> list[Instruction]:

@@ -1,14 +1,16 @@
 """Gathers the facts for `quorate explain`, which tells a user why a task has not run yet or ran twice.
 
-`explain` starts with the task's status, and each `_with_*` method returns the facts with more fields filled in.
-`engine/outcomes/explanation.py` then turns the facts into sentences. They come from these sources:
+No single component knows why a task is waiting, so `Explanations.explain` collects the facts in steps. Each `_with_*`
+method returns the facts with more fields filled in.
 
-- The task's *envelope*, which is its decoded Kafka record. It is in memory if this node holds the task (`flow`), in a
-  *delay tier* (a topic for delayed tasks) if the task is not due, and otherwise in the *task log* (the task topic).
-- The history of finished runs.
-- The state that Raft replicates (`KeyService`), such as the operators' pauses and limits.
-- The *executor*, which runs this node's tasks. It reports a task's `place`: whether it is running or queued there. It
-  also reports the load of each *lane*, a class of tasks with similar cost such as `cpu-short`.
+1. Look up the task's status.
+2. Find its *envelope*, the decoded Kafka record. This node has it in memory if the task is in flight here. Otherwise,
+   search the delay topics, where tasks wait until they are due, and then the task topic.
+3. Read the task's earlier runs from the history.
+4. Add the pauses and limits that apply to it, and the load of its *lane*, a class of tasks with similar cost such as
+   `cpu-short`.
+
+`engine/outcomes/explanation.py` then turns the facts into sentences.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Lane
 
-LONGEST_RUNNING_MAX = 100  # a lane's longest-running task is looked for among this many of the node's longest
+LONGEST_RUNNING_MAX = 100  # how many of the node's longest-running tasks are searched for one in a given lane
 RUNS_MAX = 50  # runs listed per task, because a task may be retried for months
 CLOCK_SKEW_MS = 60_000  # tolerated between nodes
 UTC_OFFSET_MAX_S = 86_399
@@ -50,12 +52,12 @@ class Explanations:
 
     Args:
         name: This node's name.
-        keys: This node's access to the replicated state. A *key* is a task's integer ID.
+        ledger: This node's access to the state that Raft replicates.
         executor: Runs this node's tasks.
         flow: Has the envelopes of the tasks in flight on this node.
         tasks: Looks up the status of tasks.
-        delays: Searches the delay tiers.
-        stored: Searches the task log.
+        delays: Searches the delay topics.
+        stored: Searches the task topic.
         history: Searches the finished runs.
         submits: Has the latest count of the cluster's backlog.
         others: Has the status that each node has recently broadcast.
@@ -87,7 +89,7 @@ class Explanations:
         self._orders = orders
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
-        """Explain the state of a task. Raises `Refused`, `Unavailable`."""
+        """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
         if not 0 < key < 2**63:
             raise Refused(f"{key} is not a valid task key")
         if abs(utc_offset_s) > UTC_OFFSET_MAX_S:
@@ -123,27 +125,35 @@ class Explanations:
         return with_last_failure(view, status, facts.envelope)
 
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
-        """Add what the record of an unfinished task says, from memory, the delay tiers or the task log."""
+        """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
-        in_flight = self._flow.envelope(status.key)
-        if in_flight is not None and status.state is TaskState.RUNNING:
-            place = self._executor.place(status.key, in_flight.handler, in_flight.kind)
-            return replace(
+        envelope = self._flow.envelope(status.key)
+        if envelope is None:  # the task is not in flight on this node
+            return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
+        if status.state is not TaskState.RUNNING:
+            return self._with_queue(facts, envelope, has_tenant=False)
+        in_executor = self._executor.place(status.key, envelope.handler, envelope.kind)  # queued there, or running
+        return replace(
+            facts,
+            handler=envelope.handler,
+            submitted_ms=envelope.submitted_ms,
+            envelope=envelope,
+            in_executor=in_executor,
+        )
+
+    def _with_record_from_kafka(self, facts: TaskFacts, deadline: float) -> TaskFacts:
+        """Search Kafka for the task's record, and add the facts from it."""
+        status = facts.status
+        # A record moves from a delay topic to the task topic. Search in that order, so that it is not missed in both.
+        due_ms, delayed_envelope = self._find_delayed(status.key, deadline)
+        if delayed_envelope is not None:
+            facts = replace(
                 facts,
-                handler=in_flight.handler,
-                submitted_ms=in_flight.submitted_ms,
-                envelope=in_flight,
-                in_executor=place,
+                handler=delayed_envelope.handler,
+                submitted_ms=delayed_envelope.submitted_ms,
+                envelope=delayed_envelope,
             )
-        if in_flight is not None:
-            return self._with_queue(facts, in_flight, has_tenant=False)
-        if status.state not in NOT_RUNNING:
-            return facts
-        # Search the delay tiers before the log, so that a task that moves from a tier to the log is not missed in both.
-        due_ms, delayed = self._delayed(status.key, deadline)
-        if delayed is not None:
-            facts = replace(facts, handler=delayed.handler, submitted_ms=delayed.submitted_ms, envelope=delayed)
-        if status.due_ms > facts.now_ms:
+        if status.due_ms > facts.now_ms:  # not due, so there is no need to search the task topic
             return facts
         # Each retry has its own record, whose `Envelope.after` is the number of attempts that failed before it.
         failed_attempts = status.attempt if status.state is TaskState.RETRYING else 0
@@ -151,20 +161,21 @@ class Explanations:
             found, is_complete = self._stored.find({status.key: failed_attempts}, max(0.1, deadline - time.monotonic()))
         except Unavailable:
             return replace(facts, is_search_complete=False)
-        if status.key not in found or (delayed is not None and found[status.key].envelope.after < delayed.after):
-            # The log has no record of the task, or only one of an earlier attempt. If a delay tier has a record that
-            # is already due, that record should have been moved to the log, so it is overdue.
+        stored = found.get(status.key)
+        if stored is None or (delayed_envelope is not None and stored.envelope.after < delayed_envelope.after):
+            # The task topic has no record of this attempt. If a delay topic has one that is already due, that record
+            # should have been moved by now, so it is overdue.
             return replace(
                 facts,
                 is_search_complete=is_complete,
                 overdue_ms=due_ms if is_complete and due_ms <= facts.now_ms else 0,
             )
-        queue, envelope = found[status.key]
+        queue, envelope = stored
         facts = self._with_order(facts, envelope.order, deadline)
         return self._with_queue(facts, envelope, has_tenant=bool(queue.tenant))
 
-    def _delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
-        """Return the due time and the envelope of a task's newest record in the delay tiers, or 0 and None."""
+    def _find_delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
+        """Return the due time and the envelope of a task's newest record in the delay topics, or 0 and None."""
         records, _ = self._delays.records({key}, max(0.1, deadline - time.monotonic()) / 2)
         if (record := records.get(key)) is not None:
             with suppress(RecordError):
@@ -175,7 +186,7 @@ class Explanations:
         """Add the lane, the backlog and the handler's load for a task that is waiting to start."""
         handler = envelope.handler
         lane = self._lane_for(handler, envelope.kind).value
-        is_here = handler in self._executor.handlers
+        has_handler = handler in self._executor.handlers
         return replace(
             facts,
             handler=handler,
@@ -184,8 +195,8 @@ class Explanations:
             lane=lane,
             backlog=self._submits.backlog(lane),
             tenant_limit=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
-            # The task is not in the executor, so this describes only the state of its handler.
-            local_handler_load=self._executor.place(facts.status.key, handler, envelope.kind) if is_here else None,
+            # `place` also reports the handler's running tasks and concurrency limit, even for an undispatched task.
+            local_handler_load=self._executor.place(facts.status.key, handler, envelope.kind) if has_handler else None,
             dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
 
@@ -194,7 +205,7 @@ class Explanations:
 
         Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
         """
-        # The table negates a task's key until its record is confirmed to be in Kafka. Such tasks count here too.
+        # The table stores a key as a negative number until its record is confirmed to be in Kafka. Count those too.
         unfinished = [abs(key) for key in self._orders.keys_of(order).unfinished(self._ledger.executed)]
         if facts.status.key not in unfinished[1:]:
             return facts
@@ -206,8 +217,9 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
-        if (local := facts.in_executor or facts.local_handler_load) is not None and local.lane is not None:
-            lane = local.lane  # more current than `lane_for`, which learns only from finished runs
+        executor_report = facts.in_executor or facts.local_handler_load
+        if executor_report is not None and executor_report.lane is not None:
+            lane = executor_report.lane  # more current than `lane_for`, which learns only from finished runs
         # A task is *in doubt* if it is unknown whether an attempt took effect, and an operator must decide.
         doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         # Keyed by "total:HANDLER" for concurrency, and by "rate:HANDLER" for rate limits.
