@@ -11,13 +11,12 @@ renewing its lease. The table applies five commands:
 - `DOUBT` records that it is unknown whether a run had its effect. No node can claim such a key.
 - `RESOLVE` records an operator's decision about keys in doubt.
 
-A claim is *standing* while it is held or in doubt, and each session counts its standing claims. When a key is *marked*
-as executed (finished, with any outcome), `marks.py` removes its claim through one of the `remove_` methods.
+When a task finishes, `marks.py` marks its key as executed and removes its claim. For speed, it works with claims in
+three forms, each with one method to look them up and one to remove them:
 
-For speed, claims have two compact forms. A *row* is one claim packed into two integers (`claim.py`). A *first claim* is
-a claim on a key that was never claimed before; a batch of them is stored as a bitmap of keys (`claim_rows.py`).
-
-Commands and answers encode a set of keys as ranges of consecutive keys (see `commands.py`).
+    a `Claim` object                              `within`         `remove_claims`
+    a *row*: a `Claim` packed into two integers   `rows`           `remove_rows`
+    a bit in a bitmap, for a batch of new keys    `first_claims`   `remove_first_claims`
 """
 
 from __future__ import annotations
@@ -65,6 +64,8 @@ WHY_CHARACTERS_MAX = 500
 class Claims:
     """The latest claim on each key that has not been executed.
 
+    Each session keeps a count of its *standing* claims, those that are held or in doubt. This table updates the counts.
+
     Any thread may use `read`, `all`, `of`, `in_doubt`, `in_doubt_count`, `doubts_ended` and `len`. Only the thread that
     applies the Raft log may use the rest.
     """
@@ -77,7 +78,7 @@ class Claims:
         self._sessions, self._blocks, self._executed = sessions, blocks, executed
         self._rows = ClaimRows()
         self._doubts: PackedMap[int] = PackedMap()  # the `Doubt` of each key in doubt
-        self.doubts_ended = 0  # a local counter; while it is unchanged, no key has stopped being in doubt
+        self.doubts_ended = 0  # increases when a key stops being in doubt, so that readers can poll; not replicated
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -88,7 +89,7 @@ class Claims:
         return None if row is None else unpack_claim(key, row)
 
     def read(self, keys: Sequence[int]) -> list[Claim | None]:
-        """Return the claim on each key, or `None`."""
+        """Return the claim on each key, or `None`. Unlike `get`, this is safe on any thread."""
         rows = self._rows.read(keys)
         return [None if row is None else unpack_claim(key, row) for key, row in zip(keys, rows, strict=True)]
 
@@ -135,10 +136,10 @@ class Claims:
     def remove_rows(self, rows: Sequence[tuple[int, Row]]) -> list[Claim]:
         """Remove these rows, sorted by key, after their keys have been marked as executed.
 
-        Return the claims whose row has a flag set: those that were not in the state `HELD`, or that followed a takeover
-        or an operator's decision. The other rows are only counted, which is faster than unpacking them.
+        Return only the unusual claims: those that were not in the state `HELD`, or that followed a takeover or an
+        operator's decision. Their rows have a flag bit set. The other rows are not unpacked, to save time.
         """
-        ended_by_session: dict[int, int] = {}  # the number of held claims that each session loses
+        removed_by_session: dict[int, int] = {}  # counts the rows without a flag
         flagged: list[Claim] = []
         for key, row in rows:
             _, session_flags = row
@@ -146,16 +147,19 @@ class Claims:
                 flagged.append(unpack_claim(key, row))
             else:
                 session = session_flags >> FLAG_BITS
-                ended_by_session[session] = ended_by_session.get(session, 0) + 1
+                removed_by_session[session] = removed_by_session.get(session, 0) + 1
         self._rows.change([(key, None) for key, _ in rows])
-        for session, ended in ended_by_session.items():
-            self._sessions.count_claims(session, -ended)
+        for session, removed in removed_by_session.items():
+            self._sessions.count_claims(session, -removed)
         for claim in flagged:
             self._after_removal(claim)
         return flagged
 
     def first_claims(self, session: int, keys: Sequence[int]) -> Keys:
-        """Return those of `keys` that are in this session's bitmap of first claims, or none if it is closed."""
+        """Return, as a bitmap, those of `keys` that are in the session's bitmap of first claims.
+
+        A first claim is a claim on a key that was never claimed before. The result is empty if the session is closed.
+        """
         return self._rows.first_claims(session, keys) if self._sessions.open(session) else {}
 
     def remove_first_claims(self, session: int, keys: Keys) -> None:
@@ -168,7 +172,7 @@ class Claims:
         return parse_pairs(encoded, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=COMMAND_KEYS_MAX)
 
     def parse_key_ranges(self, encoded: Any, *, keys_max: int = COMMAND_KEYS_MAX) -> list[int]:
-        """Decode a command's ranges of keys as `[start, stop, ...]`, and refuse keys that were never reserved."""
+        """Decode a command's ranges of keys into bounds, `[start, stop, ...]`. Refuse keys that were never reserved."""
         return parse_ranges(encoded, first_key=FIRST_KEY, next_key=self._blocks.next_key, keys_max=keys_max)
 
     def apply(self, command: list[Any], context: Context) -> Any:
@@ -211,10 +215,10 @@ class Claims:
             if key in executed:
                 answers += (ClaimKind.EXECUTED, 0, 0)
                 continue
-            # Some tasks run without a claim, so attempt `after` may have failed even though no claim is stored.
-            attempt = after + 1
-            if row is None:  # the usual case, so the packing in `Claim.change` is inlined for speed
+            if row is None:
                 kind = ClaimKind.GO
+                attempt = after + 1  # not always 1, because an earlier attempt may have run without a claim
+                # A `Change` is a key and its new row. This is the usual case, so `Claim.change` is inlined for speed.
                 change: Change = (key, (after << 32 | attempt, session << FLAG_BITS))
             else:
                 latest = unpack_claim(key, row)

@@ -1,22 +1,20 @@
-"""The table of sessions, which also ensures that each log entry takes effect at most once.
+"""The table of sessions, which also ensures that each Raft log entry takes effect at most once.
 
-This is one table of the *ledger*, the state that Raft replicates. It has two jobs.
+This is one table of the *ledger*, the state that Raft replicates. It solves three problems.
 
-**Sessions.** A node needs an open *session* to hold *claims*, the rights to run tasks. A session is open until a
-`CLOSE_SESSION` command, or until its node opens the next one. A closed session is kept only while it has claims, so
-that operators can see it. Any other number below `next_session` that is not in the table is closed.
+**A node can die while it holds claims**, the exclusive rights to run tasks. Claims therefore belong to a numbered
+*session*, which is open until a `CLOSE_SESSION` command, or until its node opens the next one. A closed session stays
+in the table, where operators can see it, until it has no claims left.
 
-**Processes.** Every log entry has a sequence number, `seq`, and a `proposer`: the random ID of the process that sent
-it. For each node, the table keeps an `Incarnation`, the record of its current process. Only that process's entries take
-effect, so an earlier process cannot act after a newer one has opened its session, however late its entries arrive. The
-incarnation also stores the answers to recent entries, so that an entry that is proposed twice has one effect and one
-answer.
+**A log entry can be proposed twice**, if the sender did not get its result. Each entry carries `proposer`, the random
+ID of the sending process, and a sequence number, `seq`. For each node, the table keeps an `Incarnation`: a record of
+its current process, with the results (*answers*) of recent entries. A duplicate entry only gets the stored answers.
 
-A process becomes the current one with `OPEN_SESSION`. A delayed `OPEN_SESSION` of an earlier process must not displace
-it, and a list of all earlier processes would grow forever. The command therefore carries a *nonce*, a counter that must
-be one above the last that the node used. A process reads it from its own replica (`next_nonce`). If that replica was
-outdated, the process is not admitted and tries again with the newer nonce. Entries that precede a process's
-`OPEN_SESSION` never take effect, so it must send no other call before its first session is open.
+**An entry can arrive after its node has restarted.** Only entries of the current process take effect. A process becomes
+the current one with `OPEN_SESSION`, so it must send nothing else until its first session is open. That command can
+arrive late too, and a list of all earlier processes would grow forever. The command therefore carries a *nonce*, which
+counts the node's sessions. If the node last used nonce 4, only 5 is accepted, and a late command with 4 has no effect.
+A process that read an outdated `next_nonce` from its replica tries again with the newer one.
 """
 
 from __future__ import annotations
@@ -30,17 +28,18 @@ import msgpack
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, Origin, SessionClosed
 
 NODE_CHARACTERS_MAX = 255
-# An incarnation stores all answers from the oldest entry that its process may still ask about, so one slow entry lets
-# them pile up. Its limits cover about 30 s of heavy load. Beyond them, the oldest answers are dropped.
+# While a process waits for one slow entry, the answers to all of its later entries stay stored too. These limits, per
+# process, cover about 30 s of heavy load. Beyond them, the oldest answers are dropped.
 STORED_ANSWERS_MAX = 16_384
 STORED_BYTES_MAX = 8 << 20
 
 
 @dataclass(slots=True, kw_only=True)
 class Session:
-    """One session. `renewals` is only a counter, because the leader times leases on its own clock.
+    """One session, which the leader closes if the node stops renewing it.
 
-    `claims` is the number of the session's claims that are held or in doubt.
+    `renewals` is a count instead of a time, because the leader measures expiry on its own clock. `claims` counts the
+    claims that the session holds, including those that await an operator's decision.
     """
 
     node: str
@@ -52,10 +51,10 @@ class Session:
 
 @dataclass(slots=True, kw_only=True)
 class Incarnation:
-    """One process of a node.
+    """The current process of a node, with the node's latest `nonce` and `session`.
 
-    `answers` maps sequence numbers to the packed answers that the proposer may still ask for. An entry whose
-    number is below `answered_below` and not in `answers` is ignored.
+    `answers` maps the `seq` of an entry to the encoded answers to its commands. Entries below `answered_below` are too
+    old to be applied, and their answers are discarded. The process raises that bound as it receives its answers.
     """
 
     node: str
@@ -88,7 +87,7 @@ class Incarnation:
 
 
 class Sessions:
-    """The sessions and incarnations. Any thread may use `open`, `items` and `next_session`."""
+    """The sessions by number, and the incarnations. Any thread may use `open`, `items` and `next_session`."""
 
     name = "sessions"
     version = 1
@@ -121,11 +120,15 @@ class Sessions:
         return self._by_proposer.get(proposer)
 
     def admit(self, proposer: int, seq: int, commands: list[Any]) -> Incarnation | None:
-        """Register an unknown proposer if its entry has a valid `OPEN_SESSION`, which is applied afterward."""
+        """Make a new process its node's current one, if its `commands` include a valid `OPEN_SESSION`.
+
+        Return its incarnation, or None if it is not admitted. The caller applies the commands afterward.
+        """
         for command in commands:
             match command:
                 case [Opcode.OPEN_SESSION, str(node), int(nonce)] if self._may_open(node, nonce):
-                    # `_open` then advances the nonce, and closes the session inherited from the previous process.
+                    # Start with the nonce and session of the previous process. Applying the command then advances the
+                    # nonce and closes that session.
                     incarnation = Incarnation(
                         node=node, nonce=nonce - 1, session=0, proposer=proposer, answered_below=seq
                     )
@@ -204,7 +207,10 @@ class Sessions:
 
     def freeze(self) -> Iterator[bytes]:
         """Capture the state for a snapshot: one piece for the sessions, and one for each incarnation."""
-        sessions = [[n, s.node, s.nonce, s.open, s.renewals, s.claims] for n, s in self._sessions.items()]
+        sessions = [
+            [number, each.node, each.nonce, each.open, each.renewals, each.claims]
+            for number, each in self._sessions.items()
+        ]
         incarnations = [
             [each.node, each.nonce, each.session, each.proposer, each.answered_below, dict(each.answers)]
             for each in self._incarnations.values()

@@ -1,14 +1,16 @@
 """Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation.
 
-A cancellation starts as a numbered *change* to a table in the *ledger*, the state that Raft replicates. The change adds
-*keys* (task IDs) to the table's `unwanted`. The ledger records these tasks as cancelled only after every node has
-acknowledged the change. That way, a task that has just succeeded on this node is never recorded as cancelled.
+A task that has just succeeded on some node must not be recorded as cancelled. A cancellation is therefore first
+announced, as a numbered *change* to a table in the *ledger*, the state that Raft replicates. The tasks are recorded as
+cancelled only after every node has acknowledged that change.
 
-A task is *in flight* from when it is handed to this node until the ledger has its outcome. When such a task becomes
-unwanted, the node asks its *executor*, which runs the workers, to dequeue the task or to interrupt it.
+A node has to act only on the tasks that it has *in flight*: those that it has received and whose outcome is not in the
+ledger yet. For example, if change 7 cancels such a task:
 
-The node acknowledges a change once each of its tasks is no longer in flight, or has had `STOP_WAIT_S` to stop. The
-acknowledgment also lists the tasks that had already started. A task that did not stop in time counts as started.
+1. `update` returns the task's key (its ID), and the caller tells the executor to dequeue or interrupt the task.
+2. The node waits until the task is no longer in flight, but at most `STOP_WAIT_S`.
+3. `report` acknowledges change 7, and says whether the task had already started. A task that did not stop in time
+   counts as started.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ InFlightLookup = Callable[[Iterable[int]], Mapping[int, bool]]
 
 
 class Interrupts(NamedTuple):
-    """Keys that the executor must interrupt immediately. Those in `kill` are killed if they ignore the interrupt."""
+    """The keys of the tasks to interrupt, in two lists. Tasks in `kill` are killed if they ignore the interrupt."""
 
     interrupt: list[int]
     kill: list[int]
@@ -41,9 +43,13 @@ class CancelReport(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class _CancelledTask:
-    """A cancelled task in flight. It counts as started if it is still in flight at the time `stop_deadline`.
+    """A cancelled task in flight.
 
-    `is_decided` means that `has_started` is final, so the task no longer holds back the acknowledgment.
+    Attributes:
+        request: The number of the change that cancelled the task, and whether the task may be killed.
+        stop_deadline: When the node stops waiting for the task.
+        has_started: Whether the task is known or assumed to have started.
+        is_decided: Whether `has_started` is final, so that the task no longer delays the acknowledgment.
     """
 
     request: CancelRequest
@@ -56,7 +62,7 @@ class CancelledTasks:
     """The cancelled tasks of one node, bounded by its tasks in flight. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._number = 0  # the newest change that `update` has seen
+        self._number = 0  # the number of the newest change that `update` has seen
         self._tasks: dict[int, _CancelledTask] = {}
         self._started_to_report: dict[int, None] = {}  # an ordered set of keys
 
@@ -66,7 +72,7 @@ class CancelledTasks:
 
     @property
     def is_open(self) -> bool:
-        """Whether cancelled tasks are in flight. If so, call `ended` and `update` without waiting for the next change."""
+        """Whether any cancelled task is in flight. While one is, the caller must keep calling `ended` and `update`."""
         return bool(self._tasks)
 
     def ended(self, key: int) -> None:
@@ -75,7 +81,10 @@ class CancelledTasks:
             task.has_started = True
 
     def update(self, state: CancelsState, in_flight: InFlightLookup, now: float) -> Interrupts:
-        """Apply the current state of the cancels table, and return the runs to interrupt."""
+        """Track newly cancelled tasks, check on the earlier ones, and return the tasks to interrupt.
+
+        `state` is the ledger's table, in which `unwanted` maps each key that is being cancelled to its request.
+        """
         interrupts = Interrupts([], [])
         if state.number != self._number:
             self._number = state.number
@@ -100,18 +109,20 @@ class CancelledTasks:
             self._started_to_report.pop(key, None)
 
     def renewed(self) -> None:
-        """Report the started tasks again, because the node has registered in the ledger under a new ID."""
+        """Report the started tasks again, because the node has opened a new session in the ledger."""
+        # A decided task that is still in flight did not stop in time, so it counts as started.
         self._started_to_report.update((key, None) for key, task in self._tasks.items() if task.is_decided)
 
     def _track(
         self, key: int, is_in_executor: bool, request: CancelRequest, interrupts: Interrupts, now: float
     ) -> None:
         """Start tracking a cancelled task, and add it to `interrupts` if the executor has it."""
-        before = self._tasks.get(key)
-        # A repeated request matters only if it newly asks to kill the task.
-        if before is not None and (before.request.is_forced or not request.is_forced):
-            return
-        has_started = before is not None and before.has_started
+        tracked = self._tasks.get(key)
+        if tracked is not None:
+            is_upgraded_to_kill = not tracked.request.is_forced and request.is_forced
+            if not is_upgraded_to_kill:
+                return
+        has_started = tracked is not None and tracked.has_started
         self._tasks[key] = _CancelledTask(request=request, stop_deadline=now + STOP_WAIT_S, has_started=has_started)
         if is_in_executor:
             (interrupts.kill if request.is_forced else interrupts.interrupt).append(key)
@@ -124,7 +135,7 @@ class CancelledTasks:
             elif now >= task.stop_deadline:
                 task.has_started = True
             else:
-                continue
+                continue  # it still has time to stop
             if not task.is_decided:
                 task.is_decided = True
                 if task.has_started:

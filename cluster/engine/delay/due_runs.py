@@ -1,15 +1,15 @@
-"""Tracks delayed tasks that are running on this node while their records are still in a delay tier.
+"""Tracks delayed tasks that are running on this node while their records are still in a delay topic.
 
-A *delay tier* is a Kafka topic in which delayed tasks wait. A short task that becomes due runs directly from there. Its
-record is *open* until the run ends, and the partition's offset cannot be committed past an open record. The partition
-holds the tasks of all handlers, so one slow task must not keep its record open for long.
+Delayed tasks wait in Kafka topics called *tiers*. When a short task becomes due, it runs directly from its tier. Its
+record is *open* until the run ends, and the partition's offset cannot be committed past an open record. One slow task
+would thus hold up the commits for all handlers in that partition.
 
-Open records are therefore timed, in batches. A *batch* has the tasks of one partition and one *queue* (the same
-handler, priority and tenant) that started within a few seconds. Its ID is a `RecordOrigin`, named `origin` below.
+The node therefore waits at most ten seconds for a run, and stops sooner if the partition is handed over to another
+node. It then *gives up* waiting: the caller reserves the running task through Raft, so that no other node starts it,
+and moves its record to the task topic.
 
-After ten seconds, or when the partition is handed over to another node, a batch is *given up*, which means that the
-tier stops waiting for its runs to end. The caller then claims the running tasks through Raft, so that no other node
-starts them, and moves their records to the task topic.
+Runs are timed in batches. A *batch* has the tasks of one partition and one queue (the same handler, priority and
+tenant) that started within a few seconds.
 """
 
 from __future__ import annotations
@@ -36,13 +36,19 @@ class _Batch:
 
 
 class DueRuns:
-    """The open records by batch. Its length is the number of open records."""
+    """The open records by batch. Its length is the number of open records.
+
+    A batch is identified by the `RecordOrigin` that `begin` creates for its records.
+
+    Ownership is by *partition number*: the node that owns number 3 reads partition 3 of every tier.
+    """
 
     def __init__(self) -> None:
         self._batches: dict[RecordOrigin, _Batch] = {}
         # The batch that further tasks of a queue and partition join
         self._newest: dict[tuple[QueueId, TierPartition], RecordOrigin] = {}
-        self._batch_count = self._open = 0
+        self._batch_count = 0
+        self._open = 0  # the number of open records in all batches
 
     def __len__(self) -> int:
         return self._open
@@ -52,14 +58,15 @@ class DueRuns:
         return {origin.partition for origin, batch in self._batches.items() if batch.open}
 
     def begin(self, queue: QueueId, records: Sequence[MovingRecord], now: float) -> RecordOrigin:
-        """Add the records of starting tasks to a batch, and return its ID. They must all be from one partition."""
+        """Add the records of starting tasks, all from one partition, to a batch. Return the batch's origin."""
         tier_partition = records[0].tier_partition
         origin = self._newest.get((queue, tier_partition))
         if origin is None or now >= self._batches[origin].since + SHARED_S:
             self._batch_count += 1
-            # The running count of batches makes the ID unique.
+            # The running count of batches makes the origin unique.
             origin = RecordOrigin(queue, tier_partition.topic, tier_partition.partition, self._batch_count, Source.TIER)
-            self._newest[queue, tier_partition], self._batches[origin] = origin, _Batch(tier_partition, now)
+            self._newest[queue, tier_partition] = origin
+            self._batches[origin] = _Batch(tier_partition, since=now)
         self._batches[origin].open.update((record.offset, record) for record in records)
         self._open += len(records)
         return origin
@@ -72,22 +79,23 @@ class DueRuns:
         return ended
 
     def give_up(self, now: float, leaving: Collection[int] = ()) -> list[RecordOrigin]:
-        """Give up the batches that are too old, or whose partition number is in `leaving` because of a handover.
+        """Give up the batches that are too old or are being handed over, and return their origins.
 
-        Return the IDs of the newly given-up batches. A batch without open records is forgotten instead.
+        `leaving` has the partition numbers that are being handed over. Each batch is returned only once, and a batch
+        without open records is forgotten instead.
         """
-        given_up = []
+        origins = []
         for origin, batch in list(self._batches.items()):
             if now >= batch.since + GIVEN_UP_AFTER_S or origin.partition in leaving:
                 if not batch.open:
                     self._forget(origin)
                 elif not batch.is_given_up:
                     batch.is_given_up = True
-                    given_up.append(origin)
-        return given_up
+                    origins.append(origin)
+        return origins
 
     def given_up(self) -> list[tuple[RecordOrigin, MovingRecord]]:
-        """Return the open records of the batches that were given up."""
+        """Return the records that are still open in all batches given up so far, each with its batch's origin."""
         return [
             (origin, record)
             for origin, batch in self._batches.items()
@@ -98,13 +106,13 @@ class DueRuns:
     def drop(self, number: int) -> list[RecordOrigin]:
         """Give up and forget all batches of a partition number that this node has lost.
 
-        Return the IDs of the newly given-up batches, as `give_up` does.
+        Return the origins of those that were not given up before, as `give_up` does.
         """
         # With `now` at minus infinity, no batch is too old, so only this partition's batches are given up.
-        given_up = self.give_up(now=float("-inf"), leaving=[number])
+        newly_given_up = self.give_up(now=float("-inf"), leaving=[number])
         for origin in [origin for origin in self._batches if origin.partition == number]:
             self._forget(origin)
-        return given_up
+        return newly_given_up
 
     def _forget(self, origin: RecordOrigin) -> None:
         batch = self._batches.pop(origin)

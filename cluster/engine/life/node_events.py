@@ -1,17 +1,12 @@
-"""The part of `TaskLife`, the state machine for claimed tasks, that handles events which affect many tasks.
+"""Handles the events that affect many of a node's tasks, such as a revoked partition or a shutdown.
 
-These are a revoked partition, cancellations, a shutdown, a new session and a change of the lease. Each method handles
-one of the events that `events.py` describes.
+This is part of `TaskLife`, the state machine for tasks that need a *claim*: the exclusive right to run a task, which a
+node gets through Raft. Each public method handles one of the events in `events.py`. Most follow one of two rules:
 
-A *key* is a task's integer ID. A *claim* is an entry in the state that Raft replicates, and gives one *session* the
-right to run a key. A session represents a node for as long as the node renews its *lease*. A task's `attempt` is 0
-until it has a claim.
-
-Tasks come from Kafka records. A record that this node will not run is *given back*, to be dispatched again. If more
-records arrive for a key that is already here, they wait in the task's `duplicates`.
-
-The store keeps most tasks in a compact form, which has no session or flags of its own. `TaskStore.all` and `get` expand
-them to `ClaimedTask` objects, and only expanded tasks are in `TaskStore.tasks`.
+- When the node loses a partition or shuts down, running tasks may finish, but no others start. The Kafka records of
+  tasks that will not run here are *given back*, to be dispatched again.
+- Claims belong to the node's *session*, which lasts while the node renews its lease. When the lease runs out or the
+  session is replaced, other nodes can take the claims over, so the running tasks are stopped.
 """
 
 from __future__ import annotations
@@ -32,7 +27,7 @@ class NodeEvents:
         self._store, self._steps = store, steps
 
     def adopted(self, event: RunsAdopted) -> None:
-        """Take over runs from the *fast path*, which runs first attempts of at-least-once tasks without a claim."""
+        """Take over tasks that were started without a claim, as first attempts of at-least-once tasks are."""
         for record in event.records:
             task = ClaimedTask(record=record, state=State.RUNNING)
             assert record.task.key not in self._store.records, "a run without a claim beside a claimed task of its key"
@@ -55,11 +50,15 @@ class NodeEvents:
             self._give_back_duplicates(task, assignment_id)
             if task.record.origin.assignment_id == assignment_id:
                 self._stop_starting(task)
-                if task.state is State.RUNNING and not (task.attempt or task.is_claiming):
+                has_claim = task.attempt != 0  # the attempt number is assigned with the claim
+                if task.state is State.RUNNING and not (has_claim or task.is_claiming):
                     self._claim_running(task)
 
     def _give_back_duplicates(self, task: ClaimedTask, assignment_id: tuple[Source, int] | None) -> None:
-        """Give back the task's duplicate records that came from `assignment_id`, or all of them if that is `None`."""
+        """Give back the task's duplicates that came from `assignment_id`, or all of them if that is `None`.
+
+        Duplicates are further records of the same task, which arrived while the task was already here.
+        """
         duplicates, task.duplicates = task.duplicates, []
         for record in duplicates:
             if assignment_id in (None, record.origin.assignment_id):
@@ -68,9 +67,9 @@ class NodeEvents:
                 task.duplicates.append(record)
 
     def _stop_starting(self, task: ClaimedTask) -> None:
-        """Prevent a task from starting on this node. If it is only waiting, give it up now."""
+        """Prevent a task from starting on this node. If it is only waiting, let go of it now."""
         task.is_partition_revoked = True  # also set for a shutdown, which gives up all partitions
-        if task.state is State.SUSPECTED:  # suspected of crashing nodes, and waiting for its turn without a claim
+        if task.state is State.SUSPECTED:  # suspected of crashing nodes, and held back without a claim
             self._steps.drop(task)
         elif task.state is State.SETTLING:  # claimed, and waiting to check whether an earlier attempt took effect
             self._steps.release(task)
@@ -86,7 +85,9 @@ class NodeEvents:
         """Switch to a newer session, and stop the runs that were claimed under an older one."""
         store = self._store
         if session > store.session:
-            store.all()  # expand the compact tasks now, so that they record the old session
+            # Most tasks are stored in a compact form that implies the current session. `all` converts them to full
+            # objects in `store.tasks`, which must happen now so that they record the old session.
+            store.all()
             store.session, store.is_leased = session, True
             self._stop_unsafe_runs()
 
@@ -94,7 +95,7 @@ class NodeEvents:
         """Record whether the session's lease is held. If it is not, stop all claimed runs."""
         self._store.is_leased = is_held
         if not is_held:
-            self._store.all()  # expand the compact tasks, so that their runs are stopped too
+            self._store.all()  # puts the compactly stored tasks in `store.tasks`, so that they are stopped too
         self._stop_unsafe_runs()
 
     def _stop_unsafe_runs(self) -> None:
@@ -102,17 +103,18 @@ class NodeEvents:
         store = self._store
         for task in store.tasks.values():
             is_unsafe = task.session != store.session or not store.is_leased
-            if is_unsafe and task.attempt and task.state is State.RUNNING:
+            has_claim = task.attempt != 0
+            if is_unsafe and has_claim and task.state is State.RUNNING:
                 self._steps.stop(task)
 
     def cancels_changed(self, keys: Container[int]) -> None:
-        """Record the keys that are being cancelled, and flag their tasks. This does not stop their runs."""
+        """Record the IDs (`keys`) of the tasks being cancelled, and flag those tasks. This does not stop their runs."""
         self._store.cancelling = keys
         for key in [key for key in self._store.records if key in keys]:
             if (task := self._store.get(key)) is not None:
                 task.is_being_cancelled = True  # never reset, although the key leaves `keys` once its task has finished
                 if task.state is State.SUSPECTED:
-                    # The task will not run, so it cannot crash the node and need not wait for its turn. It still needs
+                    # The task will not run, so it cannot crash the node and need not be held back. It still needs
                     # a claim, under which it is recorded as cancelled.
                     self._store.isolation.remove(key)
                     self._steps.claim(task)

@@ -1,21 +1,22 @@
-"""The replicated table that decides in which order the tasks of an order key run.
+"""The replicated table that decides in which sequence related tasks run.
 
-Tasks that share an *order key*, a value that the user chooses, run one at a time. Kafka cannot provide this order,
-because such tasks may lie in any partition, and retries move their records. So this table keeps a list of tasks for
-each order key, and a task may start when all tasks before it have finished.
+A user can give tasks an *order key*, such as an account ID, to make them run one at a time. Kafka cannot provide this
+sequence, because the tasks may lie in any partition, and retries move their records. So this table keeps a list of task
+IDs for each order key, and a task may start when all tasks before it have finished (are *executed*).
 
-The code never sees the order key itself, only its integer digest, which it calls an `order`. A `key` is something else:
-a task's own integer ID. So the table maps each order to a list of keys. A key is *executed* once its task has finished.
+In the code, `order` is the integer hash of an order key, and `key` is always a task ID.
 
-A submit *appends* its key, stores its record in Kafka, and then *confirms* the key. Only a confirmed key may start. If
-the submitter dies in between, the unconfirmed key is eventually *skipped*. That is safe, because its task cannot be
-running. Confirming a key that is not listed appends it, so a stored task still runs even if the table was lost.
+A submit takes three steps. For task 12, which follows task 11:
+
+1. *Append* the key. It is stored negated, which means unconfirmed: `[11, -12]`.
+2. Store the task in Kafka.
+3. *Confirm* the key: `[11, 12]`. Only a confirmed key may start.
+
+If the submitter dies before step 3, a `skip` command eventually removes the key. That is safe, because its task cannot
+be running. Confirming a key that is not listed appends it, so a stored task still runs even if the table was lost.
 
 Keys are added only at the end of a list. A node with an outdated copy of the table may therefore delay a task, but
 cannot start one early.
-
-The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
-`freeze` to write a snapshot, and `load` to restore one.
 """
 
 from __future__ import annotations
@@ -51,14 +52,14 @@ def confirm(pairs: Iterable[Pair]) -> list[Any]:
 
 
 def remove(pairs: Iterable[Pair]) -> list[Any]:
-    """Return the command that removes these keys, and with them the executed keys at the start of their orders."""
+    """Return the command that removes these keys, and any executed keys at the start of the same lists."""
     return [OPCODE, "remove", list(map(list, pairs))]
 
 
 def skip(number: int) -> list[Any]:
-    """Return the command that removes the unconfirmed keys that were appended by change `number` or earlier.
+    """Return the command that removes the keys that were appended up to command `number` and are still unconfirmed.
 
-    Changes are the commands that the table has applied, numbered from 1. See `OrderTable.number`.
+    The table numbers its commands from 1, as it applies them. See `OrderTable.number`.
     """
     return [OPCODE, "skip", number]
 
@@ -66,12 +67,13 @@ def skip(number: int) -> list[Any]:
 class OrderTable:
     """Stores the list of keys of each order. An unconfirmed key is stored as its negative.
 
+    The table is part of the *ledger*, the state that Raft replicates, which calls `apply` for each committed command.
     All commands are safe to repeat. Any thread may read.
 
     Attributes:
         tasks: The number of keys in all lists together.
-        number: The number of commands applied so far. It is also the number of the latest command, or *change*.
-        oldest_unconfirmed: The number of the change that appended the oldest unconfirmed key, or 0 if there is none.
+        number: The sequence number of the latest command applied, or 0 if there was none.
+        oldest_unconfirmed: The sequence number of the command that appended the oldest unconfirmed key, or 0.
     """
 
     name = "task_order"
@@ -80,7 +82,8 @@ class OrderTable:
 
     def __init__(self) -> None:
         self._lists: PackedMap[int] = PackedMap()  # by order, the bytes of its `KeyList`
-        self._unconfirmed: dict[Pair, int] = {}  # the number of the change that last appended the pair, oldest first
+        # For each unconfirmed pair, oldest first, the sequence number of the command that last appended it.
+        self._unconfirmed: dict[Pair, int] = {}
         self.tasks = self.number = self.oldest_unconfirmed = 0
 
     def __len__(self) -> int:
@@ -113,7 +116,8 @@ class OrderTable:
             case [int(), "remove", list(pairs)] if _are_pairs(pairs):
                 self._remove(pairs, context)
             case [int(), "skip", int(number)]:
-                self._remove([pair for pair, since in self._unconfirmed.items() if since <= number], context)
+                abandoned = [pair for pair, appended_by in self._unconfirmed.items() if appended_by <= number]
+                self._remove(abandoned, context)
             case _:
                 raise CommandRefused("malformed command for the order of tasks")
         self.number += 1
@@ -123,10 +127,11 @@ class OrderTable:
     def _edit_lists(self, pairs: Sequence[Pair], context: Context) -> Iterator[tuple[int, KeyList, dict[int, bool]]]:
         """Group `pairs` by order, and let the caller edit the list of each order in turn.
 
-        Yields `(order, listed, keys)`. `listed` is the order's current list, without the executed keys at its start.
-        `keys` maps each of the order's keys in `pairs` to whether it is executed.
-
-        The caller changes `listed` in place. This generator stores the changed list when the caller's loop continues.
+        Yields:
+            order: The order to edit.
+            listed: Its stored list, without the executed keys at the start. The caller changes it in place, and this
+                generator stores it when the caller's loop continues.
+            keys: The keys that `pairs` has for this order, each mapped to whether it is executed.
         """
 
         def are_executed(keys: Sequence[int]) -> list[bool]:
@@ -182,8 +187,8 @@ class OrderTable:
 
     def _remove(self, pairs: Sequence[Pair], context: Context) -> None:
         for order, listed, keys in self._edit_lists(pairs, context):
-            for key in (*keys, *(-key for key in keys)):
-                if (index := listed.find(key)) is not None:
+            for signed_key in (*keys, *(-key for key in keys)):  # each key may be confirmed or unconfirmed
+                if (index := listed.find(signed_key)) is not None:
                     listed.delete(index, index + 1)
             self._forget_unconfirmed(order, keys)
 
@@ -194,7 +199,7 @@ class OrderTable:
     def freeze(self) -> Iterator[bytes]:
         """Return the pieces of a snapshot: one for the counters and the unconfirmed keys, followed by the lists."""
         state = self.tasks, self.number, list(self._unconfirmed.items())
-        # The generator defers the packing until the snapshot is written.
+        # The one-item generator captures `state` now, but defers the packing until the snapshot is written.
         return chain((bytes(msgpack.packb(one)) for one in (state,)), self._lists.freeze())
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:

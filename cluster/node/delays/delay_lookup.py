@@ -1,15 +1,15 @@
 """Finds the due time of a delayed task by its key (its integer ID), for status queries.
 
-Delayed tasks wait in *delay tiers*, Kafka topics in which every record waits equally long. Any node can answer a lookup
-by scanning those topics. While it scans, it builds an index of which offset ranges (*spans*) contain which keys, so a
-later lookup reads only the spans with its keys and the records that are new. If there are too many records to read in
-time, the answer is marked as incomplete, and the next lookup continues the scan. The index is dropped a minute after
-the last lookup, so it costs nothing while idle.
+Delayed tasks wait in Kafka topics called *tiers*. Kafka cannot look a record up by key, so a lookup scans those topics.
+If there are too many records to read in time, the answer is marked as incomplete, and the next lookup continues.
 
-A lookup must skip records that have been replaced. When an operator runs a delayed task early, `early_runs.py` stores a
-copy that is due now, but Kafka cannot delete the old record. Every delayed record therefore has a *replacement ID*, a
-string derived from its content. Once the copy is stored, that ID is *confirmed* in the *ledger*, the state that Raft
-replicates, so every node can tell that the old record is obsolete.
+Two things make later lookups cheaper. A cache has the due times that were found. An index remembers which offset ranges
+(*spans*) contain which keys, so a scan reads only the spans with its keys and the records that are new. Both are
+dropped a minute after the last lookup.
+
+A scan skips records that have been *replaced*. When an operator runs a delayed task early, a copy that is due now is
+stored, but Kafka cannot delete the old record. Instead, the old record's *replacement ID*, a string derived from its
+content, is confirmed in the ledger (the state that Raft replicates), where every node can see it.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Due(NamedTuple):
 
 
 def is_confirmed(ledger: KeyService, value: str) -> bool:
-    """Return whether the replacement ID `value` is confirmed in this node's replica of the ledger."""
+    """Return whether the record with the replacement ID `value` is replaced, according to this node's replica."""
     binding = ledger.binding(value)
     return binding is not None and binding.confirmed
 
@@ -69,7 +69,9 @@ def is_confirmed(ledger: KeyService, value: str) -> bool:
 class DelayLookup:
     """Looks up delayed tasks by key. Thread-safe. Only one lookup reads at a time, which bounds the cost.
 
-    `is_confirmed` takes a replacement ID and returns whether it is confirmed, which means that its record is replaced.
+    `find` returns due times, and uses the cache. `records` returns whole records, and always scans.
+
+    `is_confirmed` takes a record's replacement ID and returns whether the record is replaced.
     """
 
     def __init__(
@@ -78,7 +80,7 @@ class DelayLookup:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
         self._is_replaced = is_confirmed
         self._read_lock = threading.Lock()
-        self._ends: TopicEnds | None = None
+        self._ends: TopicEnds | None = None  # a client that reads the end offsets of the tiers
         self._consumer: Consumer | None = None  # open only while lookups arrive
         self._index = KeyIndex()  # which offset ranges (spans) contain which keys
         self._cache: OrderedDict[int, Due] = OrderedDict()  # the newest last
@@ -89,26 +91,28 @@ class DelayLookup:
 
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
         """Return the due times of those `keys` that are delayed, and whether the search was complete."""
-        now = time.monotonic()
-        deadline = now + min(timeout_s, FIND_S)
+        called_at = time.monotonic()
+        deadline = called_at + min(timeout_s, FIND_S)
         self._waiting_keys.update(keys)  # the next scan also looks for these
-        if not self._read_lock.acquire(timeout=max(0.0, deadline - now)):
+        if not self._read_lock.acquire(timeout=max(0.0, deadline - called_at)):
             return {}, False
         try:
             is_complete = True
             # While this call waited for the lock, another caller's scan may have searched for its keys too. Each key
             # is then either cached or known to be absent, and no further scan is needed.
-            if not all(self._is_cached(key) or self._not_found_at.get(key, 0.0) >= now for key in keys):
+            is_answered = all(self._has_due_time(key) or self._not_found_at.get(key, 0.0) >= called_at for key in keys)
+            if not is_answered:
                 wanted, self._waiting_keys = {*keys, *self._waiting_keys}, set()
                 is_complete = self._fill_cache(wanted, deadline)
             self._waiting_keys.difference_update(keys)
-            return {key: self._cache[key] for key in keys if self._is_cached(key)}, is_complete
+            return {key: self._cache[key] for key in keys if self._has_due_time(key)}, is_complete
         finally:
             self._read_lock.release()
 
     def records(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Delayed], bool]:
         """Return the record of each key's latest attempt, even an overdue one, and whether the search was complete."""
-        deadline, found = time.monotonic() + min(timeout_s, FIND_S), dict[int, Delayed]()
+        deadline = time.monotonic() + min(timeout_s, FIND_S)
+        found: dict[int, Delayed] = {}
 
         def keep_latest(key: int, delayed: Delayed) -> bool:
             found[key] = max(found.get(key, delayed), delayed, key=_recency)
@@ -134,20 +138,24 @@ class DelayLookup:
     def _fill_cache(self, keys: set[int], deadline: float) -> bool:
         """Scan for the keys that are not cached, trim the cache, and return whether the search was complete."""
         now = time.monotonic()
-        wanted = {key for key in keys if not self._is_cached(key)}
-        for key in wanted:
-            self._cache.pop(key, None)
-        is_complete = self._scan(set(wanted), self._cache_due_time, deadline)
+        uncached = {key for key in keys if not self._has_due_time(key)}
+        for key in uncached:
+            self._cache.pop(key, None)  # discard a stale entry
+        is_complete = self._scan(set(uncached), self._cache_due_time, deadline)
         self._not_found_at = {key: at for key, at in self._not_found_at.items() if at > now - FIND_S}
         if is_complete:
-            self._not_found_at |= dict.fromkeys(wanted - self._cache.keys(), now)
+            self._not_found_at |= dict.fromkeys(uncached - self._cache.keys(), now)
         characters = sum(len(due.traceback) for due in self._cache.values())
         while len(self._cache) > CACHE_KEYS_MAX or characters > TRACEBACKS_CHARACTERS_MAX:
-            characters -= len(self._cache.popitem(last=False)[1].traceback)
+            _, oldest = self._cache.popitem(last=False)
+            characters -= len(oldest.traceback)
         return is_complete
 
-    def _is_cached(self, key: int) -> bool:
-        """Return whether a future due time is cached. A past one is stale, as the task may be waiting for a retry."""
+    def _has_due_time(self, key: int) -> bool:
+        """Return whether the cache has a due time for the key that is still valid.
+
+        A time in the past is stale, because the task may have run and be waiting for a retry.
+        """
         due = self._cache.get(key)
         return due is not None and due.at_ms > time.time() * 1000 and not self._is_replaced(due.replacement)
 
@@ -163,8 +171,10 @@ class DelayLookup:
             indexed = self._index.spans(missing)
             # First read the indexed spans that contain the keys, one per partition at a time, and then the new records.
             rounds = max(map(len, indexed.values()), default=0)
-            for turn in range(rounds):
-                next_spans = {partition: spans[turn] for partition, spans in indexed.items() if turn < len(spans)}
+            for position in range(rounds):
+                next_spans = {
+                    partition: spans[position] for partition, spans in indexed.items() if position < len(spans)
+                }
                 if not self._read(consumer, next_spans, missing, on_record, deadline):
                     return False
             return not missing or self._read(consumer, unindexed, missing, on_record, deadline, self._index.add)
@@ -181,22 +191,20 @@ class DelayLookup:
     def _unindexed_spans(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:
         """Return each partition's span from its committed offset to its end, without the part that is indexed.
 
-        The ends are read again after the committed offsets, so that a task that moves to another tier meanwhile is in
-        one of the spans.
+        A task can move to another tier during this call. Its new record is written before its old offset is committed.
+        Reading the end offsets after the committed offsets therefore puts at least one of its records in a span.
         """
         if self._ends is None:
             self._ends = TopicEnds(self._kafka, self._topics)
         initial_ends = self._ends.read(_left_s(deadline))
-        parts = [TopicPartition(*partition) for partition, end in initial_ends.items() if end > 0]
-        committed = committed_offsets(consumer, parts, _left_s(deadline)) if parts else []
+        nonempty = [TopicPartition(*partition) for partition, end in initial_ends.items() if end > 0]
+        committed = committed_offsets(consumer, nonempty, _left_s(deadline)) if nonempty else []
         ends = self._ends.read(_left_s(deadline))
-        unread = {
-            (part.topic, part.partition): self._index.unread(
-                (part.topic, part.partition), max(0, part.offset), ends[part.topic, part.partition]
-            )
-            for part in committed
-        }
-        return {partition: span for partition, span in unread.items() if span.first < span.stop}
+        unindexed: dict[PartitionId, Span] = {}
+        for commit in committed:
+            partition = commit.topic, commit.partition
+            unindexed[partition] = self._index.unread(partition, max(0, commit.offset), ends[partition])
+        return {partition: span for partition, span in unindexed.items() if span.first < span.stop}
 
     def _read(
         self,
@@ -231,9 +239,8 @@ class DelayLookup:
         """
         if delayed.due_ms <= time.time() * 1000:
             return False
-        due = Due(
-            delayed.due_ms, WhenDue.RUN if delayed.queue == DUE else WhenDue.REQUEUE, replacement_of(key, delayed)
-        )
+        runs_when_due = delayed.queue == DUE  # otherwise it joins a queue at that time
+        due = Due(delayed.due_ms, WhenDue.RUN if runs_when_due else WhenDue.REQUEUE, replacement_of(key, delayed))
         with contextlib.suppress(RecordError):  # an invalid task still has a due time
             envelope = decode_envelope(delayed.value)
             due = due._replace(error=last_error(envelope), traceback=last_traceback(envelope))

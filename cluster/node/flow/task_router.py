@@ -1,15 +1,16 @@
 """Routes arriving records and the outcomes of runs to the state machine that is responsible for each task.
 
-A task is identified by an integer *key*. A *claim* is an entry in the replicated ledger that gives one node the right
-to run a task. A node has two state machines, and this module ensures that a key is in only one of them:
+Some runs need a *claim*, the exclusive right to run the task, which a node gets through Raft. The first run of an
+at-least-once task does not. A node has a state machine for each case:
 
-- `FastPath` has the *unclaimed* tasks: first runs of at-least-once tasks, which need no claim.
-- `TaskLife`, the full state machine, has the *claimed* tasks, which are all others.
+- `FastPath` has the tasks that run without a claim.
+- `TaskLife` has all others.
 
-`TaskLife` *adopts* a task from `FastPath` if its run fails, if its partition is lost while it runs, or if another
-record with its key arrives and needs a claim.
+A task, identified by its integer *key*, must be in only one of them. It can move in one direction: `TaskLife` *adopts*
+it from `FastPath` if its run fails, if its partition is lost while it runs, or if another record with its key arrives
+and needs a claim.
 
-Only the flow thread, which owns a node's queues and its tasks in flight, may use this module.
+This module is not thread-safe. Only the thread that dispatches the node's tasks may use it.
 """
 
 from __future__ import annotations
@@ -33,10 +34,15 @@ from quorate.executor import Outcome, Status
 
 
 class TaskRouter:
-    """Routes tasks to their state machine. `unclaimed` drives `FastPath`, and `claimed` drives `TaskLife`.
+    """Routes tasks to their state machine. `counters` counts the `FastPath` runs whose worker died or was lost.
 
-    `handlers` has the names of this node's handlers, and `history_buffer` records runs in the task history. `counters`
-    counts the unclaimed runs whose worker died or was lost.
+    Args:
+        unclaimed: The wrapper of `FastPath`, which passes events to it and performs its I/O.
+        claimed: The same for `TaskLife`.
+        cancels: Knows which tasks are being cancelled.
+        handlers: The names of this node's handlers.
+        terms: Looks up the delivery guarantee of a handler.
+        history_buffer: Records runs in the task history.
     """
 
     def __init__(
@@ -96,10 +102,10 @@ class TaskRouter:
         return Record(task, envelope.after, origin, offset, self._terms.terms_or_fallback(envelope.handler), value)
 
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
-        """Process successful runs that returned None. `run_s` has the run times of the long ones, by key.
+        """Handle the most common outcome, a successful run that returned None, more cheaply than `ended` does.
 
-        This is a cheaper form of `ended`. It falls back on `ended` if one of the keys is claimed, or if any cancelled
-        task is still in flight on this node.
+        `run_s` has the run times, by key, of the runs that took at least `LONG_S`. This falls back on `ended` if
+        `TaskLife` has one of the keys, or if any cancelled task is still in flight on this node.
         """
         if self._cancels.has_cancelled_in_flight or not self._claimed.life.keys().isdisjoint(keys):
             self.ended([Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys], now)
@@ -107,7 +113,7 @@ class TaskRouter:
             self._report_successes(Done(keys=keys), run_s)
 
     def _report_successes(self, event: Done, run_s: Mapping[int, float]) -> None:
-        """Add a sample of these successful unclaimed runs to the history, and pass them all to `FastPath`."""
+        """Pass successful runs to `FastPath`, after adding a sample of them to the history."""
         if sampled := self._history_buffer.sample(event.keys, run_s):
             self._history_buffer.record_batch(*self._unclaimed.fast_path.values(sampled), RunState.DONE, run_s)
         self._unclaimed.handle(event)
@@ -123,8 +129,8 @@ class TaskRouter:
         failed: list[int] = []
         claimed_keys = self._claimed.life.keys()
         for outcome in outcomes:
-            # `seq` is always the key under which a state machine has the task. `key` can differ in the outcome of a
-            # check (a function that tells whether an earlier run took effect), which only claimed tasks have.
+            # For an ordinary run, `seq` and `key` are both the task's key. `TaskLife` also runs checks of whether an
+            # earlier attempt took effect, and the outcome of a check can have a different `key`.
             if outcome.seq in claimed_keys:
                 claimed_outcomes.append(outcome)
             elif outcome.status is not Status.DONE:
@@ -150,9 +156,9 @@ class TaskRouter:
             self._claimed.ended(claimed_outcomes, now)
 
     def _route_unsuccessful(self, outcome: Outcome) -> bool:
-        """Handle an unclaimed run that did not succeed, and return whether `TaskLife` must adopt the task.
+        """Handle a `FastPath` run that did not succeed, and return whether `TaskLife` must adopt the task.
 
-        That is the case if the run failed. Any other ending, such as a cancellation, is reported to `FastPath` here.
+        If it need not, for example after a cancellation, this reports the end of the run to `FastPath`.
         """
         ending = ENDINGS[outcome.status]
         if self._cancels.is_cancelled(outcome.key):
@@ -162,13 +168,11 @@ class TaskRouter:
         origin = self._unclaimed.fast_path.origin(outcome.key)
         if origin is None:  # `FastPath` does not have the task
             return False
-        # `MISSING` means that the worker did not have the handler. If the node has it, only some of its workers lack
-        # it, and `TaskLife` decides what follows. Otherwise the task is returned to its queue.
-        if ending in (Ending.FAILED, Ending.DIED) or (
-            ending is Ending.MISSING and origin.queue.handler in self._handlers
-        ):
+        if ending in (Ending.FAILED, Ending.DIED):
             return True
-        self._unclaimed.handle(
-            RunAborted(key=outcome.key, ending=Ending.RETURNED if ending is Ending.MISSING else ending)
-        )
+        if ending is Ending.MISSING:  # the worker did not have the task's handler
+            if origin.queue.handler in self._handlers:  # other workers of this node have it
+                return True
+            ending = Ending.RETURNED  # put the task back in its queue
+        self._unclaimed.handle(RunAborted(key=outcome.key, ending=ending))
         return False

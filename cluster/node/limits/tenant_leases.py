@@ -1,11 +1,17 @@
-"""Leases this node's shares of per-tenant limits from the ledger while tasks run or are about to.
+"""Runs the thread that obtains this node's shares of the per-tenant concurrency limits.
 
-The ledger holds at most a thousand names of shared totals. Unused shares are therefore returned immediately, before
-more are requested. `TenantShares.next_request` chooses the content of each request.
+An operator can limit how many tasks a tenant, usually a customer, runs concurrently in the whole cluster. The nodes
+divide that limit into *shares*: with a limit of 10, one node might hold 6 and another 4. The shares are recorded in the
+*ledger*, the state that Raft replicates, and are valid only while the node renews its lease there.
 
-A tenant is an ID on a task, usually a customer. A tenant's limit is a cluster-wide *total*, of which each node holds a
-*share*. `KeyService` is this node's access to the ledger, the state that Raft replicates. The flow thread dispatches
-tasks, and so knows which tenants need a share.
+Only the *flow thread*, which dispatches tasks, knows which tenants need a share, but it does not wait for the ledger.
+The thread in this module does that instead. It repeats two steps:
+
+1. Call `TenantLimits.allot` with the current shares. That sets how many tasks each tenant may run on this node, and
+   returns the shares that the node should hold.
+2. Request those shares from the ledger.
+
+The ledger tracks at most a thousand limits, so unused shares are returned immediately, before more are requested.
 """
 
 from __future__ import annotations
@@ -19,13 +25,14 @@ from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
-POLL_S = 0.05  # while this node holds or wants a share
+POLL_S = 0.05  # the interval between updates while this node holds or wants a share
 IDLE_POLL_S = 0.5
-TURN_S = 2.0  # nodes take turns this long at a remainder that cannot be divided
+# If a limit does not divide evenly, such as 10 among 3 nodes, the remainder passes to other nodes at this interval.
+TURN_S = 2.0
 
 
 class TenantLeases:
-    """The `tenants` thread."""
+    """Keeps this node's shares up to date from `start` until `stop`. `failed` is called if the thread raises."""
 
     def __init__(self, flow: FlowThread, ledger: KeyService, *, failed: Callable[[BaseException], None]) -> None:
         self._flow, self._shares = flow, HeldShares(ledger)
@@ -34,7 +41,7 @@ class TenantLeases:
 
     def stop(self) -> None:
         self._thread.stopping.set()
-        self._flow.tenants_changed.set()
+        self._flow.tenants_changed.set()  # wakes the thread
         self._thread.stop()
 
     def _run(self) -> None:
@@ -47,22 +54,32 @@ class TenantLeases:
             pause_s = POLL_S if self._shares.names() else IDLE_POLL_S
 
     def _update_shares(self) -> bool:
-        """Update the shares once. Return True if the ledger answered a request, so there may be more to allot."""
+        """Update the shares once. Return True if the ledger answered a request, as another may then be needed."""
         if not self._shares.is_leased():
+            # Other nodes may soon get these shares, so start no more tasks under them.
             self._flow.allot_tenants(TenantLimits.stop)
             return False
-        shares, turn = self._shares, int(time.time() / TURN_S)
-        if not shares.resolve():
+        shares = self._shares
+        rotation = int(time.time() / TURN_S)  # decides which nodes get a remainder
+        if not shares.resolve():  # the result of the previous request is still unknown
             return False
-        # The arguments of `allot`. It runs while the flow thread is between two passes of its loop.
-        state = shares.session, shares.own_share, shares.names(), shares.others, turn, time.monotonic()
-        return self._request(self._flow.allot_tenants(lambda tenants: tenants.allot(*state)))
+        session = shares.session
+        held_limits = shares.names()
+        now = time.monotonic()
+        # `allot_tenants` calls the function while the flow thread is between two passes of its loop.
+        desired_shares = self._flow.allot_tenants(
+            lambda tenants: tenants.allot(session, shares.own_share, held_limits, shares.others, rotation, now)
+        )
+        return self._request(desired_shares)
 
     def _request(self, allotted: TenantShares) -> bool:
-        """Send the next request, if one is needed. Return whether one was sent and its result is known."""
+        """Request the next batch of the `allotted` shares. Return whether one was sent and its result is known."""
         shares = self._shares
-        if not shares.request(allotted.totals, allotted.next_request(shares.own_share, shares.others)):
+        changes = allotted.next_request(shares.own_share, shares.others)
+        was_sent = shares.request(allotted.totals, changes)
+        if not was_sent:
             return False
-        if shares.is_unresolved:  # a full ledger refuses every request until a name is given back
+        if shares.is_unresolved:
+            # The request was refused or not answered. Pause, because a full ledger keeps refusing until it has room.
             self._thread.stopping.wait(POLL_S)
         return shares.resolve()

@@ -1,8 +1,9 @@
-"""Reads the records of waiting tasks from Kafka, at the offsets that the partition owners have reported.
+"""Reads waiting tasks from Kafka, for an operator's listing of them.
 
-Each `PartitionOffsets` has the reported offsets of one partition. Tasks that are running or finished are left out.
-`KeyService` is this node's access to the ledger, the state that Raft replicates. It has the outcomes of tasks, and a
-*claim* for each task that a node has taken to run.
+The node that serves a listing first asks every node for the offsets of the unfinished tasks in its partitions. This
+module then reads the records at those offsets, and leaves out the tasks that are not actually waiting. To recognize
+them, it consults the *ledger*, the state that Raft replicates. The ledger has the outcome of each finished task, and a
+*claim* for each task that a node has reserved to run.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from quorate.cluster.values.formats.log_record import decode_logged
 from quorate.cluster.values.views import UnfinishedView
 from quorate.consensus import ClaimState, KeyService
 
-READ_S = 3.0
+READ_TIME_MAX_S = 3.0
 READ_BYTES_MAX = 4 * PAGE_BYTES_MAX
 
 
@@ -35,37 +36,49 @@ class WaitingTasks:
     def read(
         self, query: Query, parts: Sequence[PartitionOffsets], running: Container[int], timeout_s: float
     ) -> dict[str, PartitionRows]:
-        """Return the waiting tasks by partition name, as far as time and memory allow. Raises `Unavailable`."""
-        by_partition = {named_partition(self._prefix, part.name): part for part in parts}
-        found = {partition: PartitionRows(part.offsets[0]) for partition, part in by_partition.items()}
-        deadline, free_bytes = time.monotonic() + min(READ_S, timeout_s / 2), READ_BYTES_MAX
-        offsets = {partition: part.offsets for partition, part in by_partition.items()}
+        """Return the waiting tasks by partition name. Raises `Unavailable`.
+
+        `parts` has the offsets to read in each partition, and `running` the IDs of the tasks that are running. Reading
+        ends early at a time or size limit, so each partition's result says in `stop` where the next page continues.
+        """
+        requests = {named_partition(self._prefix, request.name): request for request in parts}
+        results = {partition: PartitionRows(stop=request.offsets[0]) for partition, request in requests.items()}
+        deadline = time.monotonic() + min(READ_TIME_MAX_S, timeout_s / 2)
+        free_bytes = READ_BYTES_MAX
+        offsets = {partition: request.offsets for partition, request in requests.items()}
         with closing(read_chosen(self._kafka, offsets, timeout_s=timeout_s)) as records:
             for partition, offset, key, value in records:
-                rows, part = found[partition], by_partition[partition]
-                rows.stop, rows.has_more = offset + 1, part.has_more or offset < part.offsets[-1]
-                if (view := self._view(query, partition[0], key, value, running)) is not None:
-                    rows.rows.append((offset, view))
+                topic, _ = partition
+                result = results[partition]
+                request = requests[partition]
+                result.stop = offset + 1
+                result.has_more = request.has_more or offset < request.offsets[-1]
+                if (view := self._view(query, topic, key, value, running)) is not None:
+                    result.rows.append((offset, view))
                     free_bytes -= size_of(view)
                 if free_bytes < 0 or time.monotonic() >= deadline:
                     break
-        return {part.name: found[partition] for partition, part in by_partition.items()}
+        return {request.name: results[partition] for partition, request in requests.items()}
 
     def _view(
         self, query: Query, topic: str, raw_key: bytes, record: bytes, running: Container[int]
     ) -> UnfinishedView | None:
-        """Describe a record, or return None if it is not that of a waiting task."""
+        """Describe the task in a record. Return None if the record is invalid or the task is not waiting."""
         try:
-            key, (queue, value) = decode_key(raw_key), decode_logged(topic, record)
+            key = decode_key(raw_key)  # the task's ID
+            queue, value = decode_logged(topic, record)
             envelope = decode_envelope(value)
         except RecordError:
             return None
-        claim = self._ledger.claim_of(key)  # first, because a claim disappears when its key is executed
+        # Read the claim before the outcome. Otherwise a task that finishes in between would seem to have neither.
+        claim = self._ledger.claim_of(key)
         if key in running or self._ledger.outcome(key) is not None:
             return None
         if claim is not None:
-            # `after` is the last failed attempt. A record from before that failure has been replaced by a retry.
+            # Each retry is a new record. In both a record and a claim, `after` is the failed attempt that it follows.
             last_failed = claim.attempt if claim.state is ClaimState.ENDED else claim.after
-            if claim.state is ClaimState.IN_DOUBT or envelope.after < last_failed:
+            needs_operator = claim.state is ClaimState.IN_DOUBT
+            is_replaced_by_retry = envelope.after < last_failed
+            if needs_operator or is_replaced_by_retry:
                 return None
         return query.view(key, envelope, queue.priority)
