@@ -1,18 +1,18 @@
-"""Stores the ledger's claims (`claim.py`): batches of first claims in bitmaps, and all others as rows.
+"""Stores the claims of the *ledger*, the state that Raft replicates.
 
-The *ledger* is the state that Raft replicates. There, a *claim* gives a *session* (a running node) the right to run a
-task, which an integer *key* identifies. A *row* is a claim packed into two integers. The first holds the numbers of the
-claim's attempt and of the last failed attempt, and the second holds the session and some flags.
+A *claim* (`claim.py`) gives a session, which is a running node, the right to run the task with a given integer key.
+Claims are stored in two forms:
 
-`Keys` is a set of keys. The key space is split into equal ranges, called *shards*, and `Keys` is a dict from a shard's
-number to a bitmap of offsets within that shard. `has`, `union`, `intersection` and `difference` are its set operations.
+- The general form is a *row* of two integers, `(attempts, session_flags)`. `attempts` packs the numbers of the current
+  attempt and of the last failed one, and `session_flags` packs the session and some flags.
+- Nearly every claim is a *first claim*: it is for attempt 1, and stays unchanged until the task finishes. Only its
+  session needs to be stored, so a batch of first claims is added to a bitmap of keys (`Keys`) for that session. This
+  costs a few operations per batch instead of per key.
 
-Nearly every claim is the first for its key and is unchanged until the task finishes, so only its session needs to be
-stored. First claims from one command go into that session's bitmap, which costs a few operations per batch instead of
-per key. Readers see them as ordinary rows. Changing such a claim turns it into a row, and snapshots contain only rows.
+Lookups and snapshots present both forms as rows. Changing a first claim moves it from the bitmap to a row.
 
-Bitmaps are replaced, never mutated. When a key becomes a row, the row is added before its bit is removed. A concurrent
-reader that takes the bitmaps first and gives rows precedence therefore misses no key.
+Other threads read without a lock. Bitmaps are therefore replaced, never mutated, and a claim that moves gets its row
+before it loses its bit. A reader that copies the bitmaps before it reads the rows finds the claim in at least one form.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from quorate.consensus.ledger.sharded_bitmap import (
     union,
 )
 
-FIRST_ATTEMPT = 1  # the first integer in the row of a first claim: attempt 1, and no failed attempt before it
+FIRST_ATTEMPT = 1  # the `attempts` of a first claim: attempt 1, with no failed attempt before it
 
 FirstClaims = dict[int, Keys]  # by session; sessions without first claims are omitted
 
@@ -82,7 +82,8 @@ class ClaimRows:
     def claim_first(self, session: int, keys: Keys) -> bool:
         """Record a first claim on all keys, or return false and change nothing if any of them may be claimed already.
 
-        The test is conservative: it also fails for a row that merely lies between two of the keys in one shard.
+        `keys` has one bitmap of offsets per *shard*, a fixed range of keys. The test is conservative: it also fails if
+        another key has a row and lies between the lowest and the highest of `keys` in a shard.
         """
         for shard, offsets in keys.items():
             shard_start = shard << SHARD_BITS

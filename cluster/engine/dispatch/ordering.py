@@ -1,24 +1,21 @@
-"""Keeps tasks that must run in order from being dispatched before their turn.
+"""Keeps tasks that must run one at a time from being dispatched before their turn.
 
-Tasks that a user submits with the same *order key* run one at a time, in submit order. The list of their *keys* (task
-IDs) is called an *order*, and is stored in a table of the *ledger*, the state that Raft replicates. Only the *head* of
-an order, its first unfinished task, may start. The ledger also records which keys are *executed*, meaning finished.
+Tasks that a user submits with the same `order_key` run in the sequence of their submits. The *ledger*, the state that
+Raft replicates, keeps their integer IDs (keys) in a list, called an *order*. It also records which keys are executed,
+meaning finished. Only the *head* of an order, its first unfinished task, may start.
 
-A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. `Ordering.take` removes records
-from a queue of the index. It returns the heads for dispatch, and holds back all other records. Those wait here, outside
-their queue, so they delay no other order. Two periodic passes release them:
+The dispatcher takes task records from the node's in-memory queues (`Index`), which know nothing of whose turn it is.
+`Ordering.take` filters those records: it passes on the heads, and keeps the others waiting here, where they delay no
+other order. Suppose that an order is [7, 8, 9]. Task 7 is dispatched, and 8 and 9 wait. `Ordering.poll` frequently
+checks whether 7 has been executed, and then puts 8 back at the front of its queue. About once a second, `poll` also
+reviews all waiting records, and drops those whose tasks were cancelled or have run elsewhere.
 
-- The *poll* is frequent, and watches the head of each order. When the head is executed, the next task's record goes
-  back to the front of its queue.
-- The *review* runs about once a second over all waiting records. It drops those whose tasks were cancelled or have run
-  elsewhere.
+A submit adds its key to the order before it writes the record to Kafka, and *confirms* the key afterward. An
+unconfirmed task may not start. If its record is here but its key stays unconfirmed, the submitter may have died, so the
+review confirms the key.
 
-A submit first adds its key to the order, and *confirms* it once Kafka has the record. An unconfirmed key may not start,
-and the table stores it as a negative number. If a record is here but its key stays unconfirmed, the submit may have
-died, so the review confirms the key.
-
-A successor cannot overlap with its predecessor, even on a node that was suspended. Ordered tasks always run under a
-claim in the ledger, and a claimed task is recorded as executed only after every run of it has stopped.
+Task 8 cannot overlap with task 7, even if the node that runs 7 was suspended. A node must claim an ordered task in the
+ledger before running it, and a claimed task is recorded as executed only after every run of it has stopped.
 """
 
 from __future__ import annotations
@@ -62,9 +59,9 @@ class _BlockedRecord(NamedTuple):
 class Ordering:
     """The records that wait for their turn.
 
-    The index treats these records like dispatched ones: they are *taken*, which means unfinished but not in a queue.
-    Their number is bounded by the size limit of the ledger's table. A record's *origin* is its queue and partition.
-    Every `now` is a time on the monotonic clock.
+    To `index`, these records look like dispatched ones: unfinished, but not in a queue. Their number is bounded by the
+    size limit of `table`, the part of the ledger that stores the orders. A record's `origin` is its queue and
+    partition. Every `now` is a time on the monotonic clock.
 
     Attributes:
         cached_bytes: The total size of the waiting records' values.
@@ -76,9 +73,10 @@ class Ordering:
         self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}
         self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key, each record's origin and offset
         self._counts_by_order: Counter[int] = Counter()  # the number of waiting records of each order
-        self._heads: dict[int, int] = {}  # by order, the key of its head; a poll checks whether that is executed
-        # Orders for which that check is not enough, because they have no confirmed head or the head's own record waits
-        # here. Each poll reads them from the table again.
+        # An order with waiting records is watched in one of two ways. Usually, each poll only checks whether its head
+        # has been executed. This maps such an order to the key of its head.
+        self._heads: dict[int, int] = {}
+        # If the order has no confirmed head, or the head's own record waits here, each poll rereads it from the table.
         self._reread_orders: set[int] = set()
         # For each (order, key) that waits here and is unconfirmed, the time at which that was first noticed.
         self._unconfirmed: dict[tuple[int, int], float] = {}
@@ -142,7 +140,7 @@ class Ordering:
         self._next_poll_s = min(self._next_poll_s, now + self._poll_cost_s())
 
     def poll(self, now: float) -> list[Propose]:
-        """Run the poll and the review if they are due. Return the commands that the review wants sent to the ledger."""
+        """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
         if now < self._next_poll_s or not self._locations:
             return []
         # Find the new heads of the orders whose head has been executed, and put their records back in their queues.
@@ -150,7 +148,7 @@ class Ordering:
         heads = [self._refresh_head(order) for order in {*advanced, *self._reread_orders}]
         for origin, records in self._remove_keys(heads).items():
             self._changed_s = now
-            # `give_back` lets the index read a value from Kafka again, and `restore` passes it the cached one.
+            # Records without a cached value use `give_back`, and are read from Kafka again. The rest use `restore`.
             self._index.give_back(origin, [offset for offset, record in records.items() if not record.value])
             rows = sorted(
                 (offset, encode_key(record.key), record.value) for offset, record in records.items() if record.value
@@ -166,12 +164,12 @@ class Ordering:
         return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REREAD_ORDER * len(self._reread_orders)
 
     def _review(self, now: float) -> list[Propose]:
-        """Complete records that were cancelled or run elsewhere, and confirm keys that have stayed unconfirmed."""
+        """Drop the records of tasks that are already finished, and confirm keys that have stayed unconfirmed."""
         self._next_review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
         keys = list(self._locations)
         for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(origin, list(records))
-        keys_of = cache(self._table.keys_of)  # unconfirmed keys are negative, so `in` finds only confirmed ones
+        keys_of = cache(self._table.keys_of)  # the table negates unconfirmed keys, so `in` does not find them
         self._unconfirmed = {
             (order, key): since_s
             for (order, key), since_s in self._unconfirmed.items()
@@ -196,7 +194,7 @@ class Ordering:
             self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
             self._start_watching(order, head)
             _, keys_of_order = head_and_keys(order)
-            if key not in keys_of_order:  # the key is unconfirmed (negative), or is not listed at all
+            if key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
                 self._unconfirmed.setdefault((order, key), now)
                 self.poll_soon(now)
         return records.only(ready_positions)
@@ -223,7 +221,7 @@ class Ordering:
     def _head(self, listed: KeyList) -> int:
         """Return the key whose turn it is, or 0 if there is none or it is unconfirmed."""
         first = listed.first_unfinished(self._ledger.executed)
-        return max(0, listed[first]) if first < len(listed) else 0  # an unconfirmed key is negative
+        return max(0, listed[first]) if first < len(listed) else 0  # the table negates unconfirmed keys
 
     def _refresh_head(self, order: int) -> int:
         """Read an order's head from the table again and return it. If there is none, the next poll tries again."""

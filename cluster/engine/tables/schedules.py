@@ -1,18 +1,17 @@
 """The table of schedules and their progress, which is part of the *ledger*, the state that Raft replicates.
 
-A schedule is either recurring, or *one-time*, in which case it has an `at_ms`. A *fire time* is a time at which it is
-due. A *firing* is the task that is created for one fire time, identified by its *key*, an integer ID.
+A schedule is due at its *fire times*: repeatedly, or just once if it has an `at_ms`. For each fire time, the leader
+creates one task, called a *firing*, and writes it to Kafka. So that a change of leader neither loses nor duplicates a
+firing, the ledger gets one command before that write and one after it:
 
-A firing takes two commands, so that a change of leader neither loses nor duplicates it:
-
-1. With "fire", the leader *decides* the fire times that have come: each either gets a key or is skipped. A schedule's
-   `decided_through_ms` is the time up to which this has been done. The command includes the `decided_through_ms` that
-   the leader saw, and is refused if that has changed, so no fire time is decided twice. The new firings are *open*.
-2. With "confirm", a node reports that Kafka has acknowledged the tasks, which closes the firings. A leader that finds
-   an open firing stores its task again under the same key.
+1. "fire" decides the fire times that have come: each is either skipped or given a *key*, the integer ID of its task.
+   The new firings are added to the schedule's `open` list, and its `decided_through_ms` advances. The command is
+   refused if `decided_through_ms` has changed since the leader read it, so no fire time is decided twice.
+2. "confirm" removes firings from `open` once Kafka has acknowledged their tasks. A leader that finds a firing still
+   open writes its task again under the same key.
 
 The ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one. The
-functions after the class build the commands. States are immutable, and only the Raft thread replaces them.
+functions after the class build the commands. Each `ScheduleState` is immutable, and only the Raft thread replaces it.
 """
 
 from __future__ import annotations
@@ -58,7 +57,8 @@ class SchedulesTable:
 
     def __init__(self, on_change: Callable[[], None] = lambda: None, *, schedules_max: int = SCHEDULES_MAX) -> None:
         self._states: dict[str, ScheduleState] = {}
-        # Each added or replaced schedule gets the next number, so that a decision about an older version is refused.
+        # The last `ScheduleState.number` assigned. Adding or replacing a schedule gives it a new number, so that a
+        # "fire" command that was built for the replaced schedule is refused.
         self._number = 0
         self._on_change, self._schedules_max = on_change, schedules_max
 
@@ -148,18 +148,18 @@ class SchedulesTable:
         if state.is_paused == is_paused:
             return False
         # A recurring schedule that is resumed does not catch up on the fire times of its pause.
-        decided_through_ms = (
-            state.decided_through_ms if is_paused or state.schedule.at_ms else max(now_ms, state.decided_through_ms)
-        )
+        decided_through_ms = state.decided_through_ms
+        if not is_paused and not state.schedule.at_ms:
+            decided_through_ms = max(now_ms, decided_through_ms)
         self._put(
             replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_through_ms=decided_through_ms)
         )
         return True
 
     def _run(self, state: ScheduleState, key: int, context: Context) -> int:
-        """Add a manual firing, in addition to the fire times. It is safe to repeat with the same key."""
-        if key in context.executed or any(key == one.key for one in (*state.open, state.last) if one):
-            return key
+        """Fire the schedule now, at a user's request. Its regular fire times are not affected."""
+        if key in context.executed or any(key == firing.key for firing in (*state.open, state.last) if firing):
+            return key  # a repeated command: its task has already finished, or is already a firing
         _check_keys([key], context)
         if state.schedule.overlap == Overlap.SKIP and is_running(state, context.executed.__contains__):
             raise CommandRefused(f"the last run of schedule {state.schedule.name!r} is not over")
@@ -271,16 +271,25 @@ def change(verb: str, name: str, key: int, who: str) -> list[Any]:
 
 def fire(state: ScheduleState, through_ms: int, firings: Sequence[Firing], skipped: Skipped | None) -> list[Any]:
     """Return the command that decides all fire times up to `through_ms`: `firings` fire, and the rest are skipped."""
-    flat = [number for one in firings for number in one]
+    times_and_keys = [field for firing in firings for field in firing]
     skipped_row = None if skipped is None else list(skipped)
-    return [OPCODE, "fire", state.schedule.name, state.number, state.decided_through_ms, through_ms, skipped_row, flat]
+    return [
+        OPCODE,
+        "fire",
+        state.schedule.name,
+        state.number,
+        state.decided_through_ms,
+        through_ms,
+        skipped_row,
+        times_and_keys,
+    ]
 
 
 def fence_firings(state: ScheduleState) -> list[Any]:
     """Return a command that fires nothing, but advances `decided_through_ms` by one millisecond.
 
-    Any "fire" command that was built from `state` and is applied later is then refused. This is used after a pause,
-    which the leader may not have seen yet.
+    Send it after pausing a schedule. The leader may have built a "fire" command just before it saw the pause. That
+    command has the old `decided_through_ms`, so it is refused if it is applied after this one.
     """
     return fire(state, state.decided_through_ms + 1, (), None)
 

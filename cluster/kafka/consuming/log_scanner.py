@@ -1,22 +1,21 @@
-"""Reads the task topic for the thread that dispatches tasks, and saves that thread's progress in Kafka.
+"""Reads this node's partitions of the task topic, and saves in Kafka how far their tasks have been finished.
 
-Quorate assigns partitions itself, without a consumer group's rebalance. A *grant* gives this node one partition number.
-The node then reads the partition with that number in the task topic and in each *legacy topic*, where older versions
-stored tasks. A partition that is being read is *open*, and is represented by an `OwnedLog` (`log` in the code). Its
-records go to the dispatching thread's `inbox`, as the events that `log_events.py` defines.
+Quorate assigns partitions itself, without a consumer group's rebalance. A *grant* for partition 3, for example, tells
+this node to read partition 3 of the task topic, and of each legacy topic in which older versions stored tasks. The node
+*opens* each such partition, which means finding where to start, and then sends its records to the dispatcher's `inbox`.
+In the code, `log` is an open partition (an `OwnedLog`).
 
-The dispatching thread reports its progress with `save`. Progress is an offset to commit, and sometimes a *checkpoint*:
-a list of the partition's unfinished offsets, written to that partition so that its next owner need not scan it all.
-Finished tasks are recorded in the *ledger*, the state that Raft replicates. Progress is saved only after the ledger has
-been flushed to disk, or a power failure could leave a task neither recorded as finished nor delivered again.
+The dispatcher reports back with `save`. It passes an offset to commit, and sometimes a *checkpoint*: a list of the
+unfinished offsets, written to the partition so that its next owner need not scan it all. Both are saved only after the
+Raft-replicated record of finished tasks (the ledger) has been flushed to disk. Otherwise a power failure could leave a
+task neither recorded as finished nor delivered again.
 
-Three threads have one consumer each, so that none waits for another's requests:
+`LogScanner` runs three threads with one consumer each, so that none waits for another's requests:
 
-- The *scanner* reads the open partitions to their ends (`scanning.py`).
-- The *rereader* reads ranges on request (`rereading.py`). It exists only while there are requests.
-- The *keeper*, in this file, does the housekeeping. It watches the topics, finds where to start in newly granted
-  partitions (`opening.py`), saves progress (`saving.py`), and deletes finished records. While it is idle, it closes its
-  consumer and watches the topics with the `monitor`, a consumer that the node keeps open anyway.
+- The scanner reads the open partitions to their ends (`scanning.py`).
+- The rereader reads earlier records again on request (`rereading.py`). It exists only while there are requests.
+- The keeper does the housekeeping, and makes up most of this file. It watches the topics, opens granted partitions,
+  saves progress, and deletes finished records.
 """
 
 from __future__ import annotations
@@ -65,7 +64,7 @@ _log = logging.getLogger(__name__)
 
 
 class LogScanner:
-    """A `PartitionReader` for the task topic and the legacy topics. Any thread may call its methods.
+    """Reads the granted partitions of the task topic and the legacy topics. Any thread may call its methods.
 
     Args:
         kafka: The Kafka cluster.
@@ -75,11 +74,12 @@ class LogScanner:
         producer: Writes checkpoints. It must use `acks=all`.
         failed: Called with the exception if one of the threads dies.
         kept_s: How long records stay in Kafka after their offset was committed.
-        monitor: A client with which to watch the topics while idle. Without it, the keeper's consumer stays open.
+        monitor: A consumer that the node keeps open anyway. While the keeper is idle, it closes its own consumer and
+            watches the topics with this one. Without a monitor, the keeper's consumer stays open.
 
     Attributes:
-        partition_count: How many partition numbers need an owner, or 0 while unknown. This is the largest partition
-            count among the task topic, the legacy topics and the topic for the shortest delays.
+        partition_count: How many grants the cluster needs, or 0 while unknown. This is the largest partition count
+            among the task topic, the legacy topics and the topic in which tasks with the shortest delays wait.
     """
 
     def __init__(
@@ -151,14 +151,16 @@ class LogScanner:
             self._wake.set()
 
     def reread(self, request: Reread) -> None:
-        """Read records of any partition again. The inbox gets exactly one `Fetched`, within a few seconds."""
+        """Read records of any partition again. The inbox gets exactly one `Fetched` event within a few seconds."""
         self._rereader.reread(request)
 
     @property
     def trouble(self) -> str:
-        """The reason why Kafka cannot be read, or "". This covers a `refusal` and an outage of `TROUBLE_AFTER_S`."""
-        if (outage := self._outage) is not None and time.monotonic() >= outage[0] + TROUBLE_AFTER_S:
-            return self._refusals.last or outage[1]
+        """Why Kafka cannot be read, or "": either it rejects requests, or an outage has lasted `TROUBLE_AFTER_S`."""
+        if (outage := self._outage) is not None:
+            since, why = outage
+            if time.monotonic() >= since + TROUBLE_AFTER_S:
+                return self._refusals.last or why
         return self.refusal
 
     @property
@@ -220,7 +222,7 @@ class LogScanner:
                     self._watch_topics(consumer, MONITOR_TIMEOUT_S)
             except KafkaException:  # another thread has the monitor
                 if time.monotonic() >= self._next_probe_at + PROBE_EVERY_S:
-                    return
+                    return  # a whole probe was missed, so go back to the keeper's own consumer
             if self._outage is not None or self._partition_counts != counts or self._is_save_due():
                 return
             self._delete_finished()
@@ -272,7 +274,10 @@ class LogScanner:
         return self._partition_counts.get(self._topic, 0)
 
     def _open_partitions(self, opener: Opener) -> bool:
-        """Open the granted partitions of one topic, or retry one partition. Return whether any are still unopened."""
+        """Open one batch of the granted partitions. Return whether any was unopened before this call.
+
+        A batch is all untried partitions of one topic or, if there are none, one partition that failed to open earlier.
+        """
         grants, logs, now = self._owned.grants, self._owned.logs, time.monotonic()
         numbers = [number for number, grant in grants.items() if not grant.is_leaving]
         wanted = [(topic, each) for topic, count in self._partition_counts.items() for each in numbers if each < count]
@@ -347,9 +352,11 @@ class LogScanner:
         now = time.monotonic()
         # A partition has an `unverified_offset` until the scanner has verified that Kafka did not truncate it.
         verified = [log for log in self._owned.logs.values() if log.unverified_offset is None]
-        committed = {log.id: offset for log in verified if (offset := log.saved.committed)}
-        old_enough = self._completed.committed(committed, now)  # may include partitions that were closed since
-        self._deleter.delete_below({key: offset for key, offset in old_enough.items() if key in committed})
+        current_offsets = {log.id: offset for log in verified if (offset := log.saved.committed)}
+        # The offsets as they were `kept_s` ago. They may include partitions that have been closed since.
+        old_offsets = self._completed.committed(current_offsets, now)
+        deletable = {partition: offset for partition, offset in old_offsets.items() if partition in current_offsets}
+        self._deleter.delete_below(deletable)
         self._deleter.close_if_idle()
 
 

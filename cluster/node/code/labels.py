@@ -1,13 +1,15 @@
-"""Exchanges lane labels between this node's executor and the ledger.
+"""Shares what each node has learned about the cost of its handlers, so that all nodes route tasks alike.
 
-A label is the lane, such as `cpu-short`, that a node has learned for a handler by measuring its runs. Each *kind*, a
-named subset of a handler's tasks, has its own label. The `labels` thread passes the cluster's labels to the executor
-when they change, and proposes the executor's new labels once a second. Without a quorum nothing is proposed, and tasks
-are routed by the labels already known.
+Tasks are routed to *lanes*, which are queues for tasks of similar cost, such as `cpu-short` or `io-long`. A node's
+executor measures the runs of each handler, and produces a *label*: the measured cost, and the lane that follows from
+it. A handler's tasks can be divided by their `kind` option, and each kind then has its own label.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. `table` is the part of it that holds
-the labels, and to *propose* is to ask Raft to apply a change. The executor manages the worker processes and measures
-the runs.
+The labels of all nodes are stored in a table of the *ledger* (`KeyService`), the state that Raft replicates. One thread
+copies labels in both directions:
+
+- Once a second, it proposes the executor's new labels to the ledger. That fails without a quorum, and tasks are then
+  routed by the labels already known.
+- When the table changes, it merges the nodes' labels into one per handler and kind, and passes those to the executor.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
 from quorate.executor import Executor, Handler, Label, Lane
 
-PROPOSE_EVERY_S = 1.0  # each proposal has at most 32 new labels
+PROPOSE_EVERY_S = 1.0
 BATCH_S = 0.1  # table changes within this time are handled together
 COMMAND_TIMEOUT_S = 2.0
 RETRY_S = 5.0  # after a failed proposal
@@ -43,8 +45,8 @@ class ClusterLabels:
         self.table = LabelsTable(self._has_changed.set)
         self._node = node
         self._lanes: Mapping[tuple[str, str], Lane] = {}  # by handler and kind; replaced as a whole
-        self._routing: list[Label] = []
-        self._applied_rows: Rows | None = None
+        self._routing: list[Label] = []  # the merged labels that the executor was last given
+        self._applied_rows: Rows | None = None  # the table's rows when they were last merged
         self._handlers: Mapping[str, Handler] = {}
         self._thread = WatchedThread("labels", self._run, failed)
 
@@ -77,7 +79,7 @@ class ClusterLabels:
                 propose_at = time.monotonic() + (PROPOSE_EVERY_S if self._propose() else RETRY_S)
 
     def _update_executor(self) -> None:
-        """If the table has changed the labels by which tasks are routed, log them and pass them to the executor."""
+        """Merge the labels in the table. If the result has changed, log the new lanes and update the executor."""
         rows = self.table.rows
         if rows is self._applied_rows:
             return
@@ -114,6 +116,6 @@ class ClusterLabels:
             _log.debug("labels_not_told why=%s", error)  # a missing quorum is reported elsewhere
             return False
         except ConsensusError as error:
-            _log.warning("labels_not_told why=%s", error)  # a member of an older version does not know the table
+            _log.warning("labels_not_told why=%s", error)  # for example, an older member lacks the labels table
             return False
         return True

@@ -1,16 +1,15 @@
 """Tracks the shares of cluster-wide limits that this node holds, and requests changes to them.
 
-A cluster-wide limit, such as 100 concurrent tasks of a handler, is divided among the nodes. Each node requests its
-`Share` from the *ledger*, the state that Raft replicates, through the ledger's client, `KeyService`. A share has the
-amount that the node holds and the amount that it wants. The ledger ensures that the held amounts never add up to more
-than the limit. Each limit is identified by its *subject*, such as `rate:send_mail`, which the ledger calls its `name`.
+A cluster-wide limit, such as 100 concurrent tasks of a handler, is divided among the nodes. A node's *share* has two
+amounts: it may hold 30, for example, and want 50. Nodes request their shares from the *ledger* (`KeyService`), the
+state that Raft replicates, which ensures that the held amounts never add up to more than the limit.
 
-Only one request is outstanding at a time, so that a late request cannot take effect after its successor. If a request
-fails, its result must be found out (*resolved*) before the next one is sent.
+Only one request is pending at a time, so that a late request cannot take effect after its successor. If a request
+fails, `resolve` must find out which shares the node now has before the next request is sent.
 
-Shares belong to the node's *session*, a registration in the ledger that stays open while the node renews its *lease*.
-If the session closes during a request, `KeyService` sends the request again in the next session. A new session can
-therefore start with the shares of the last request.
+Shares belong to the node's *session*, a registration in the ledger that stays open while the node renews its lease. A
+new session normally starts without shares. But if the old session closed during a request, `KeyService` sends that
+request again in the new session, which then starts with the shares that the request was granted.
 """
 
 from __future__ import annotations
@@ -39,7 +38,10 @@ class _PendingRequest(NamedTuple):
 
 
 class HeldShares:
-    """The shares that belong to `session`, by subject. Not thread-safe."""
+    """The shares that belong to `session`. Not thread-safe.
+
+    A `subject` is the name of a limit, such as `rate:send_mail`. In a `ShareRow`, it is the field `name`.
+    """
 
     def __init__(self, ledger: KeyService) -> None:
         self._ledger = ledger
@@ -56,14 +58,18 @@ class HeldShares:
         the previous one.
         """
         session, until_s = self._ledger.lease()
-        if session != (previous := self.session):
-            self.session, self._shares, self._is_new_session = session, {}, True
-            if previous:  # the caller must stop using the former session's shares, even if `resolve` keeps failing
+        previous_session = self.session
+        if session != previous_session:
+            self.session = session
+            self._shares = {}
+            self._is_new_session = True
+            # The caller must stop using the previous session's shares, even if `resolve` keeps failing.
+            if previous_session:
                 return False
         return bool(session) and until_s - time.monotonic() >= LEASE_REMAINING_MIN_S
 
     def resolve(self) -> bool:
-        """Try to get the result of the outstanding request, and return whether the next request may be sent.
+        """Try to get the result of the pending request, and return whether the next request may be sent.
 
         In a new session, this also reads the shares that the session starts with.
         """
@@ -77,7 +83,7 @@ class HeldShares:
 
     @property
     def is_unresolved(self) -> bool:
-        """Whether the last request was refused or unanswered, and its result is still unknown."""
+        """Whether the last request failed, and `resolve` has yet to find out which shares this node now has."""
         return self._pending is not None
 
     def own_share(self, subject: str) -> Share:
@@ -112,7 +118,11 @@ class HeldShares:
         return bool(rows)
 
     def _fetch_pending_result(self) -> None:
-        """Try to get the result of the pending request. On an error, choose how the next try will get it."""
+        """Try to get the result of the pending request.
+
+        The first try sends the request. A failed try replaces `fetch` for the next one: the request is repeated if its
+        outcome is unknown and it has a call ID, and otherwise the shares are read from the ledger.
+        """
         if self._pending is None:
             return
         rows, fetch = self._pending
@@ -141,7 +151,8 @@ class HeldShares:
         assert self._pending is not None
         try:
             self._ledger.barrier(timeout_s=REQUEST_TIMEOUT_S)
-        except OutcomeUnknown as error:  # this is the barrier's call ID, not the request's, so it must not be repeated
+        except OutcomeUnknown as error:
+            # Change the type, or `_fetch_pending_result` would repeat the barrier as if it were the request.
             raise NoQuorum(str(error)) from error
         return [self._ledger.shares(row.name).get(self.session, NO_SHARE) for row in self._pending.rows]
 

@@ -1,24 +1,24 @@
-"""Stores tasks that must be recorded both in Kafka and in the ledger, the state that Raft replicates.
+"""Stores tasks that must be recorded both in Kafka and in the *ledger*, the state that Raft replicates.
 
-These are the tasks with a *unique value* (an idempotency key), and those with an *order key*. Tasks that share an order
-key run one at a time, and the ledger's list of them is called an *order*. A plain *key* is a task's integer ID.
+Two options of a submit need the ledger, which refers to a task by its integer ID, or *key*:
+
+- With a *unique value*, such as "invoice-17", repeated submits create only one task. The ledger binds the value to the
+  key of the first task that asks for it.
+- Tasks with the same `order_key` option run one at a time. The ledger keeps their keys in a list, called an *order*.
 
 No transaction covers both Kafka and the ledger, so `bind_and_store` takes three steps:
 
-1. In the ledger, *bind* the unique value to the task's key, and append the key to its order. The first key that is
-   bound to a value wins.
-2. Write the record to Kafka.
-3. *Confirm* the entries in the ledger.
+1. In the ledger, bind the unique value and append the key to its order. Both entries start out unconfirmed.
+2. Write the task's record to Kafka.
+3. Confirm the entries in the ledger.
 
-A submit that finds its value bound but unconfirmed writes the record again under the winning key, because the first
+A submit that finds its value bound but unconfirmed writes the record again under the bound key, because the first
 submitter may have died. That is safe, since two records with one key are one task. A crash at any point therefore
 neither loses an acknowledged task nor creates a second one. Likewise, a task whose write failed keeps its position in
 its order when it is submitted again.
 
 These records always use `acks=all`. If a broker failover lost a confirmed record, its task would never run, so its
-value would stay taken and the later tasks of its order would wait forever.
-
-Schedules record their tasks in the ledger themselves, and use `store_confirmed` for steps 2 and 3.
+value would stay bound and the later tasks of its order would wait forever.
 """
 
 from __future__ import annotations
@@ -44,10 +44,14 @@ ORDER_IS_FULL = (
 
 
 class ToStore(NamedTuple):
-    """A record to store in `topic` under the key that is bound to `value`, which is `key` if the value is free.
+    """A task to store.
 
-    `value` is the unique value, or empty for none, and `until_ms` is when its binding expires. `order` is the hash of
-    the order key, or 0 for none.
+    Attributes:
+        value: The unique value, or empty for none.
+        key: The key for the task. If `value` is already bound to another key, that key is used instead.
+        until_ms: When the binding of `value` expires.
+        record: The encoded task, to be written to `topic`.
+        order: The hash of the task's `order_key`, or 0 for none.
     """
 
     value: str
@@ -59,7 +63,7 @@ class ToStore(NamedTuple):
 
 
 class Stored(NamedTuple):
-    """The result for one record.
+    """The result of trying to store one task.
 
     Attributes:
         key: The task's key. For a duplicate, this is the key of the task that was submitted first.
@@ -79,7 +83,7 @@ class Stored(NamedTuple):
 def bind_and_store(
     ledger: KeyService, producer: TaskProducer, tasks: Sequence[ToStore], *, timeout_s: float
 ) -> list[Stored]:
-    """Enter records in the ledger, store and confirm them, and return their results in order.
+    """Take the three steps for a batch of tasks, and return one result for each item of `tasks`.
 
     `producer` must use `acks=all`.
     """
@@ -103,7 +107,7 @@ def bind_and_store(
     to_confirm = [(task.value, key) for key, task in pending.items() if task.value and key not in failed]
     _await_all([ledger.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in to_confirm], deadline)
 
-    # A task whose value was bound may still have failed later. That failure replaces its result.
+    # `results` covers only the binding, so a failure in a later step overrides a successful result.
     return [result if result.error is not None else failed.get(result.key, result) for result in results]
 
 
@@ -179,7 +183,8 @@ def store_confirmed(
 ) -> dict[int, str]:
     """Store each key's (topic, record), and call `confirm_key` for those acknowledged. Return the errors by key.
 
-    A record that stays unconfirmed is stored again by the next caller that finds it.
+    These are steps 2 and 3 for the tasks of schedules, which have their own entries in the ledger. A record that stays
+    unconfirmed is stored again by the next caller that finds it.
     """
     deadline = time.monotonic() + timeout_s
     messages = [(topic, encode_key(key), record) for key, (topic, record) in records.items()]

@@ -1,4 +1,4 @@
-"""The results of operator calls about past runs, and the explanation of a task's state."""
+"""The filter and result types of `Client.history` and `Client.explain`."""
 
 from __future__ import annotations
 
