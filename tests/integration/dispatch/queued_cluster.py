@@ -120,7 +120,11 @@ class QueuedCluster:
         return {status.state for status in self.client.statuses(keys)}
 
     def await_backlog(self, tasks: int) -> None:
-        until(lambda: sum(one.tasks for one in self.client.lanes()[0].backlog) == tasks, f"{tasks} tasks remain")
+        until(lambda: self._backlog() == tasks, f"{tasks} tasks remain")
+
+    def await_backlog_of_at_least(self, tasks: int) -> None:
+        """Use this after a large submit: the client repeats a slow request, and the backlog counts both records."""
+        until(lambda: self._backlog() >= tasks, f"at least {tasks} tasks remain")
 
     def counted(self, counter: str, *names: str) -> list[int]:
         """Return a counter of each of these nodes, by default of the voters."""
@@ -136,6 +140,10 @@ class QueuedCluster:
 
     def owned(self, name: str) -> set[int]:
         return owned(Path(self.nodes[name]["data_dir"]) / "node.log")
+
+    def _backlog(self) -> int:
+        views = self.client.lanes()  # omits the nodes that reply late
+        return sum(one.tasks for one in views[0].backlog) if views else -1
 
     def _await_limits(self) -> None:
         def agree() -> bool:

@@ -125,7 +125,7 @@ def test_a_flood_shares_the_workers(
     flood = cluster.submit("job", BACKLOG, flood_options, gate=str(cluster.gate), seconds=0.03)
     cluster.await_starts(flood, len(VOTERS))
     late = cluster.submit(handler, PROBES, options)
-    cluster.await_backlog(BACKLOG + PROBES)
+    cluster.await_backlog_of_at_least(BACKLOG + PROBES)
     cluster.gate.touch()
     cluster.finish(late)
     order = [start.key for start in cluster.starts([*flood, *late])]
@@ -137,7 +137,7 @@ def test_a_backlog_larger_than_the_cache_delays_nothing_and_is_read_again(cluste
     cluster.limit("handler:bulk")
     reread = sum(cluster.counted("reread_bytes"))
     backlog = cluster.submit("bulk", 96, payload=PAYLOAD)
-    cluster.await_backlog(len(backlog))
+    cluster.await_backlog_of_at_least(len(backlog))
     cluster.finish(cluster.submit("mail", PROBES))
     assert max(cluster.counted("cached_bytes")) <= CACHE_OVERSHOOT * (CACHE_MB << 20)
     assert cluster.starts(backlog) == []

@@ -50,5 +50,5 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
     finally:
         monkeypatch.setattr(owner_thread, "HOOKS_S", 0.0)
         for each in call(lambda: list(owner.supervisor.runners.values())):
-            call(each.end)
+            call(each.kill_as_crash)
         harness.executor.stop(0.0)
