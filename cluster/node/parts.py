@@ -1,15 +1,15 @@
 """Constructs, starts and stops the parts of a node that need Kafka.
 
-Read `Parts.__init__` from top to bottom to see which part depends on which.
+This module only connects the parts, each of which is explained in its own module. Most of them use the *ledger*, the
+state that Raft replicates, through `KeyService`. `Parts.__init__` builds them in dependency order, in three groups:
 
-The main parts are:
+1. The parts that run tasks. `LogScanner` reads the task topic and `Delayer` reads the delayed tasks, both from the
+   partitions that `PartitionKeeper` gives them. `FlowThread` decides which tasks start, and the executor runs them.
+2. The parts that answer API requests, which are collected in `Parts.api`.
+3. The parts that do periodic background work.
 
-- `KeyService` is this node's access to the *ledger*, the state that Raft replicates. In the ledger, a *claim*
-  is the right to run a task, and a *mark* records the task as executed.
-- `TopicOwnership` confirms that the Kafka topics belong to this cluster, and then starts the parts that use them.
-- `LogScanner` reads the task topic, and `Delayer` reads the topics of delayed tasks.
-- `PartitionKeeper` tells those two which partitions this node owns.
-- `FlowThread` decides which tasks start, and the executor runs them in worker processes.
+`Parts.start` does not start them all. `TopicOwnership` first confirms that the Kafka topics belong to this cluster, and
+then calls back to start the parts that use the topics.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class LocalParts:
 
 
 class Parts:
-    """The components that need Kafka, built on `core`, the ones that do not.
+    """The parts that need Kafka. The argument `core` holds the parts that the node has already built without Kafka.
 
     Shutdown has three steps:
 
@@ -120,11 +120,16 @@ class Parts:
         self.is_started = False
         settings, ledger, executor, limits = core.settings, core.ledger, core.executor, core.limits
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
-        guarantee, lane_for = Guarantee(settings.guarantee), core.labels.lane_for
-        ledger_calls, others = NodeLedger(ledger), OtherNodes(ledger)
+        guarantee = Guarantee(settings.guarantee)
+        lane_for = core.labels.lane_for  # returns a task's lane, a class of tasks with similar cost
+        ledger_calls = NodeLedger(ledger)
+        other_nodes = OtherNodes(ledger)
+
+        # If the ledger is flushed only periodically, an offset commit must wait until its tasks' outcomes are on disk.
         flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
         flushes = FlushBarrier(partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
 
+        # Versions 0.1 and 0.2 used other ("legacy") topics. `Upgrade` switches the cluster to the current ones.
         has_legacy = has_legacy_topics(settings)
         self._upgrade = upgrade = Upgrade(ledger, core.version, has_legacy and may_have_old_nodes(settings), failed)
 
@@ -146,7 +151,7 @@ class Parts:
             failed=failed,
         )
 
-        # The path of a task: scanner -> flow -> executor -> flow -> results, marks, offsets.
+        # 1. The parts that run tasks.
         history_buffer = HistoryBuffer(is_enabled=settings.history_mb > 0)
         context = FlowContext(
             settings=settings,
@@ -154,7 +159,7 @@ class Parts:
             executor=executor,
             limits=limits,
             labels=core.labels,
-            others=others,
+            others=other_nodes,
             cancels=core.cancels,
             orders=core.orders,
         )
@@ -165,7 +170,7 @@ class Parts:
         self._delayer = Delayer(
             kafka, prefix, durable, ledger, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
         )
-        self._keeper = PartitionKeeper(
+        self._partition_keeper = PartitionKeeper(
             settings.listen,
             ledger,
             core.partitions,
@@ -175,7 +180,7 @@ class Parts:
             is_new_cluster=not has_legacy,
             failed=failed,
         )
-        self._drain = Drain(settings.listen, limits.state, ledger, executor, flow, self._keeper)
+        self._drain = Drain(settings.listen, limits.state, ledger, executor, flow, self._partition_keeper)
         self._results = ResultReader(
             kafka,
             results_topic(prefix),
@@ -186,8 +191,9 @@ class Parts:
             failed=failed,
         )
 
-        # Requests of applications and operators.
-        absent = AbsentHandlers(settings.data_dir, executor.handlers)  # remembers the handlers of remote workers
+        # 2. The parts that answer API requests.
+        # Remembers remote workers' handlers across a restart, so that submits are accepted before a worker connects.
+        absent_handlers = AbsentHandlers(settings.data_dir, executor.handlers)
         submits = Submits(
             prefix,
             ledger,
@@ -198,31 +204,31 @@ class Parts:
             guarantee=guarantee,
             lane_for=lane_for,
             max_backlog_s=limits.max_backlog_s,
-            directory=others.directory,
+            directory=other_nodes.directory,
             rules=limits.rules,
             writes_task_log=upgrade.writes_task_log,
             may_issue_keys=self._ownership.is_confirmed.wait,
-            absent=lambda: absent.day_by_handler,
+            absent=lambda: absent_handlers.day_by_handler,
         )
         self._history = TaskHistory(
             kafka, prefix, prompt, history_buffer, node=settings.name, is_kept=settings.history_mb > 0
         )
-        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger))  # finds delayed tasks by key
+        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger))  # finds delayed tasks by ID
         delayed = DelayedTasks(kafka, prefix, ledger)  # lists them by due time
         dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable)
-        stored = StoredTasks(kafka, prefix)
-        doubts = Doubts(ledger, stored, flow.envelope)
+        stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
+        doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision
         changes = OperatorChanges(ledger, limits, core.version)
         missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
-            others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
+            other_nodes, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
-        runs = NodeRuns(
+        run_statistics = NodeRuns(
             settings.name, executor, submitted=submits.stored_counts, retried=self._flow.retried, dead=self._flow.died
         )
         self._scheduler = Scheduler(
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
-        tasks = NodeTasks(
+        task_states = NodeTasks(  # answers queries about tasks' states and results
             settings.name,
             ledger,
             self._flow,
@@ -234,30 +240,31 @@ class Parts:
         )
         backlog = Backlog(
             submits,
-            others,
+            other_nodes,
             local_handlers=executor.handlers,
             limits=limits,
             lane_for=lane_for,
             partition_count=lambda: scanner.task_partitions,
         )
-        local = LocalTasks(settings.name, prefix, flow, executor)
-        self._peer_queries = PeerQueries(settings.listen, ledger, local.reply, failed)
+        local_tasks = LocalTasks(settings.name, prefix, flow, executor)
+        # Asks the other nodes for their tasks, and answers the same query from them.
+        self._peer_queries = PeerQueries(settings.listen, ledger, local_tasks.reply, failed)
         self.api = ApiComponents(
             ledger=ledger,
             topic_ownership=self._ownership,
             submits=submits,
-            tasks=tasks,
+            tasks=task_states,
             explanations=Explanations(
                 settings.name,
                 ledger,
                 executor,
                 self._flow,
-                tasks,
+                task_states,
                 delay_lookup,
-                stored,
+                stored_tasks,
                 self._history,
                 submits,
-                others,
+                other_nodes,
                 core.orders,
                 limits=limits.state,
                 lane_for=lane_for,
@@ -281,7 +288,7 @@ class Parts:
                 drain=self._drain,
                 loss=lambda: self._ownership.loss,
             ),
-            runs=runs,
+            runs=run_statistics,
             changes=changes,
             handlers=core.handlers,
             missing=missing,
@@ -298,60 +305,60 @@ class Parts:
             ),
         )
 
-        # Background work.
+        # 3. The parts that do periodic background work.
         tls = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
-        settled = SettledRecords(
+        settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
             kafka, dead_topic(prefix), outcome_of=ledger_calls.outcome_of, is_settled=self._results.is_settled
         )
-        self._topics = TopicChores(settings, ledger, settled, self._ownership, failed=failed)
-        self._totals = SharedTotals(limits, ledger, executor, flow, failed=failed)  # shares of cluster-wide limits
+        self._topic_chores = TopicChores(settings, ledger, settled, self._ownership, failed=failed)
+        self._cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
         self._housekeeping = Housekeeping(
             settings,
             limits,
             ledger,
             executor,
-            others,
-            absent,
+            other_nodes,
+            absent_handlers,
             self._flow,
             core.reports,
             backlog,
-            self._topics,
+            self._topic_chores,
             chores=(
-                self._totals.start_if_needed,
+                self._cluster_limit_shares.start_if_needed,
                 lambda: self._scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
                 self._drain.apply,
                 doubts.watch,
                 delay_lookup.close_if_idle,
-                runs.sample,
+                run_statistics.sample,
                 self._history.store,
                 lambda: core.handlers.set_disabled(limits.state().paused_sources()),
-                LastWill(settings.listen, ledger, executor, tls).renew,
-                VoteKeeper(ledger, settings.replace_after_s).update,
-                OrderKeeper(ledger, core.orders).propose,
+                LastWill(settings.listen, ledger, executor, tls).renew,  # reports this process's death promptly
+                VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
+                OrderKeeper(ledger, core.orders).propose,  # cleans up the table of ordered tasks
             ),
             failed=failed,
         )
 
-        self._tenants = TenantLeases(flow, ledger, failed=failed)  # shares of per-tenant limits
+        self._tenant_limit_shares = TenantLeases(flow, ledger, failed=failed)
 
     def start(self) -> None:
         """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""
         self.is_started = True
         self._drain.apply()  # the node may have been drained before it restarted
-        self._flow.start(self._delayer, self._keeper)
+        self._flow.start(self._delayer, self._partition_keeper)
         self._peer_queries.start()
-        for part in (self._upgrade, self._housekeeping, self._tenants, self._ownership):
+        for part in (self._upgrade, self._housekeeping, self._tenant_limit_shares, self._ownership):
             part.start()
 
     def _start_upkeep(self) -> None:
         """Start the parts that change topic settings, or delete or write records."""
-        for part in (self._results, self._topics):
+        for part in (self._results, self._topic_chores):
             part.start()
 
     def _start_reading(self, lost_below: int) -> None:
-        """Start consuming tasks. Task keys under `lost_below` were issued by an earlier ledger that was lost."""
+        """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
         self._flow.lose_ledger(lost_below)
-        for part in (self._scanner, self._delayer, self._keeper):
+        for part in (self._scanner, self._delayer, self._partition_keeper):
             part.start()
 
     def why_not_ready(self) -> str:
@@ -363,29 +370,42 @@ class Parts:
             return "it is rebuilding a lost ledger from Kafka"
         if not self._ownership.is_confirmed.is_set():
             return "it is waiting for a quorum to confirm that this cluster owns the Kafka topics"
-        return self._scanner.refusal or self._delayer.trouble or self._keeper.trouble
+        return self._scanner.refusal or self._delayer.trouble or self._partition_keeper.trouble
 
     def stop_dispatching(self) -> None:
         """Stop the parts that use the executor, and offer it no more tasks."""
         self._flow.stop_running()
         self._peer_queries.stop()
-        for part in (self._ownership, self._upgrade, self._scheduler, self._totals, self._tenants, self._housekeeping):
+        for part in (
+            self._ownership,
+            self._upgrade,
+            self._scheduler,
+            self._cluster_limit_shares,
+            self._tenant_limit_shares,
+            self._housekeeping,
+        ):
             part.stop()
 
     def hand_over(self) -> None:
-        """Pass this node's partitions to the other nodes. Tasks that are still running are claimed first."""
-        self._keeper.leave(LEAVE_S)
+        """Pass this node's partitions to the other nodes.
+
+        The node first claims its running tasks in the ledger, which gives it the sole right to run them.
+        """
+        self._partition_keeper.leave(LEAVE_S)
 
     def stop(self, marks_within_s: float) -> None:
-        """Wait for the marks of finished tasks, hand over the partitions, and stop the remaining parts."""
+        """Hand over the partitions and stop the remaining parts.
+
+        Before that, wait up to `marks_within_s` for the ledger to record ("mark") the tasks that have finished.
+        """
         self._flow.drain(marks_within_s)
         self.hand_over()
-        for part in (self._delayer, self._flow, self._scanner, self._topics, self._results):
+        for part in (self._delayer, self._flow, self._scanner, self._topic_chores, self._results):
             part.stop()
         self._history.store()
         self.stop_producers()
         self._ownership.leave()
-        self._keeper.stop()
+        self._partition_keeper.stop()
 
     def stop_producers(self) -> None:
         """Stop the producers. Unlike the other parts, they run from construction, even if `start` is never called."""

@@ -1,9 +1,10 @@
 """Builds the status reports ("views") that the API returns about this node and the cluster.
 
-The data comes from the *ledger* (the state that Raft replicates), the *executor* (which runs tasks in worker processes,
-also called *runners*) and the *index* (this node's in-memory list of the unfinished tasks in its Kafka partitions). A
-*lane* is a class of tasks with similar cost. A *label* is the lane that a node has measured for a handler, or for a
-*kind*, a named subset of the handler's tasks.
+Each public method of `NodeViews` builds one report, mostly by copying figures from three places:
+
+- The *ledger* is the state that Raft replicates.
+- The executor runs tasks in worker processes. It divides them into *lanes*, classes of tasks with similar cost.
+- The *index* is this node's in-memory list of the unfinished tasks in its Kafka partitions.
 """
 
 from __future__ import annotations
@@ -47,7 +48,8 @@ from quorate.executor import Executor, ExecutorStatistics
 
 RUNNING_MAX = 20  # running tasks that are listed individually
 REASONS_MAX = 500  # scheduling decisions that are listed
-# The run time that the backlog report assumes for a delayed or parked (for example, paused) task: tiny, but not zero.
+# The run time that the backlog report assumes for a delayed or parked (for example, paused) task. It is not zero,
+# because `BacklogView.work_s` must be above zero while there is any task.
 IDLE_S = 0.001
 LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
 BROKEN_STATES = ("failed", "refused")  # of handler sources, such as modules and plugins
@@ -70,10 +72,10 @@ class NodeViews:
         executor: The node's executor.
         submits: Accepts submits, and knows the cluster's backlog.
         limits: Returns the limits, pauses and drains that operators have set.
-        labels: The labels of all nodes.
+        labels: The lanes that the nodes have measured for each handler.
         why_not_ready: Returns why the node is not ready, or "" if it is.
         counted: The parts whose counters are reported.
-        summary: Returns a snapshot of the index.
+        summary: Returns the task counts and size of the index.
         lane_for: Returns the lane of a handler and task kind.
         drain: Tracks how far this node has been drained.
         loss: Returns the record of a lost ledger that the current one replaced, if any.
@@ -103,12 +105,19 @@ class NodeViews:
 
     def node(self) -> NodeView:
         """Describe this node: its readiness, Raft state, lanes, peers and counters."""
-        ledger = self._ledger.statistics()
-        executor = self._executor.statistics()
-        statuses = {peer: decode_news(status) for peer, (_, status) in self._ledger.peer_status().items()}
-        settings, certificate_expiry = self._settings, self._ledger.certificate_ends
-        ledger_reason = "it is not connected to a leader" if ledger.leader is None else "it has no open ledger session"
-        why_not_ready = self._why_not_ready() or ("" if ledger.ready else ledger_reason)
+        ledger_stats = self._ledger.statistics()
+        executor_stats = self._executor.statistics()
+        peer_statuses = {peer: decode_news(status) for peer, (_, status) in self._ledger.peer_status().items()}
+        settings = self._settings
+        certificate_expiry = self._ledger.certificate_ends
+        why_not_ready = self._why_not_ready()
+        if not why_not_ready and not ledger_stats.ready:
+            has_leader = ledger_stats.leader is not None
+            why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
+        peers = []
+        for peer in ledger_stats.peers:
+            status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
+            peers.append(_view(PeerView, peer, name=status.name, api=status.api, peer=peer.address))
         return NodeView(
             name=settings.name,
             peer=settings.listen,
@@ -117,32 +126,28 @@ class NodeViews:
             version=metadata.version("quorate"),
             ready=not why_not_ready,
             why_not_ready=why_not_ready,
-            leader=ledger.leader,
-            is_leader=ledger.is_leader,
-            term=ledger.term,
-            session=ledger.session,
-            executed=ledger.executed_count,
-            high_water=ledger.high_water,
-            state_hash=ledger.state_hash,
+            leader=ledger_stats.leader,
+            is_leader=ledger_stats.is_leader,
+            term=ledger_stats.term,
+            session=ledger_stats.session,
+            executed=ledger_stats.executed_count,
+            high_water=ledger_stats.high_water,
+            state_hash=ledger_stats.state_hash,
             kafka=settings.kafka,
-            worker_pids=executor.workers,
+            worker_pids=executor_stats.workers,
             handlers=tuple(sorted(self._executor.handlers)),
-            lanes=self._lanes(executor),
-            peers=tuple(
-                _view(PeerView, peer, name=news.name, api=news.api, peer=peer.address)
-                for peer in ledger.peers
-                for news in [statuses.get(peer.address, NodeNews())]
-            ),
+            lanes=self._lanes(executor_stats),
+            peers=tuple(peers),
             counters={
                 **{name: count for part in self._counted for name, count in part.counters.items()},
                 "uptime_s": int(time.monotonic() - self._started_at),
                 "index_bytes": self._summary().index_bytes,
                 "cached_bytes": self._summary().cached_bytes,
-                "in_doubt": ledger.in_doubt_count,
-                "double_effects": ledger.double_effect_count,
-                "ledger_entries": ledger.log_length,
-                "ledger_flushes": ledger.flush_count,
-                "ledger_flush_us": int(ledger.flush_s * 1_000_000),
+                "in_doubt": ledger_stats.in_doubt_count,
+                "double_effects": ledger_stats.double_effect_count,
+                "ledger_entries": ledger_stats.log_length,
+                "ledger_flushes": ledger_stats.flush_count,
+                "ledger_flush_us": int(ledger_stats.flush_s * 1_000_000),
             },
             certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
             drain=self._drain.state.value,
@@ -166,31 +171,33 @@ class NodeViews:
         )
 
     def members(self) -> list[MemberView]:
-        """List the voters (`ledger.members`) and the connected non-voting nodes."""
-        ledger, drained = self._ledger.statistics(), drained_nodes(self._limits())
+        """List the nodes that vote in Raft, and the connected non-voting nodes."""
+        ledger_stats = self._ledger.statistics()
+        voters = ledger_stats.members
+        drained = drained_nodes(self._limits())
         # The ledger still lists a removed node for a few seconds, so show non-voting nodes only while connected.
-        connected = self._ledger.linked() | {ledger.node}
+        connected = self._ledger.linked() | {ledger_stats.node}
         return [
             MemberView(
                 node=node,
-                is_leader=node == ledger.leader,
+                is_leader=node == ledger_stats.leader,
                 connected=node in connected,
-                without_vote=node not in ledger.members,
+                without_vote=node not in voters,
                 drained=node in drained,
             )
             for node in self._ledger.nodes()
-            if node in ledger.members or node in connected
+            if node in voters or node in connected
         ]
 
     def lanes(self, *, with_reasons: bool) -> LanesView:
         """Describe this node's lanes and the cluster's backlog. `with_reasons` adds recent scheduling decisions."""
-        executor = self._executor.statistics()
+        executor_stats = self._executor.statistics()
         paused = self._limits().paused_lanes()
         backlogs = [(lane, self._submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
         return LanesView(
             node=self._settings.name,
-            lanes=self._lanes(executor),
-            runners=tuple(_view(RunnerView, one, form=one.form.value) for one in executor.runners),
+            lanes=self._lanes(executor_stats),
+            runners=tuple(_view(RunnerView, runner, form=runner.form.value) for runner in executor_stats.runners),
             backlog=tuple(
                 BacklogView(
                     lane=lane,
@@ -207,16 +214,20 @@ class NodeViews:
         )
 
     def labels(self) -> list[LabelView]:
-        """List every node's labels. `routes` is true if the cluster routes the handler's tasks to the label's lane."""
+        """List every node's labels.
+
+        A *label* is the lane that one node has measured for a handler, or for one kind of the handler's tasks. Nodes
+        can disagree, so `LabelView.routes` says whether the cluster actually sends those tasks to the label's lane.
+        """
         rows = self._labels.rows
-        routed = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
+        lane_in_use = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
         return [
             _view(
                 LabelView,
                 label,
                 node=key.node,
                 lane=label.lane.value,
-                routes=label.lane is routed[key.handler, key.kind],
+                routes=label.lane is lane_in_use[key.handler, key.kind],
             )
             for key, label in sorted(rows.items())
         ]
@@ -225,23 +236,24 @@ class NodeViews:
         return limits_view(self._limits())
 
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
-        """Describe each lane. A task waits in this node's index, or briefly in its executor."""
+        """Describe each lane. Its waiting tasks are those in the index plus those queued in the executor."""
         paused = self._limits().paused_handlers()
         undeployed = self._submits.cluster_backlog().missing  # handlers that no node has
-        counts = [
-            (self._lane_for(one.handler, one.kind), one)
-            for one in self._summary().counts
-            if one.waiting and one.handler not in paused and one.handler not in undeployed
+        runnable_queues = [
+            (self._lane_for(queue.handler, queue.kind), queue)
+            for queue in self._summary().counts
+            if queue.waiting and queue.handler not in paused and queue.handler not in undeployed
         ]
         views = []
-        for lane, local in executor.lanes.items():
-            indexed = [one for task_lane, one in counts if task_lane == lane]
-            # Find when the oldest task began to wait. The executor's time is monotonic, and 0 means that none waits.
-            executor_since_ms = local.waits_since_s and (local.waits_since_s + time.time() - time.monotonic()) * 1000
-            wait_starts_ms = [int(executor_since_ms), *(one.since_ms for one in indexed)]
+        for lane, in_executor in executor.lanes.items():
+            in_index = [queue for queue_lane, queue in runnable_queues if queue_lane == lane]
+            # Find when the oldest task began to wait. A time of 0 means that no task waits.
+            wait_starts_ms = [queue.since_ms for queue in in_index]
+            if in_executor.waits_since_s:  # monotonic, so convert it to wall-clock time
+                wait_starts_ms.append(int((in_executor.waits_since_s + time.time() - time.monotonic()) * 1000))
             since_ms = min(filter(None, wait_starts_ms), default=0)
-            waiting = local.queued + sum(one.waiting for one in indexed)
-            views.append(_view(LaneView, local, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
+            waiting = in_executor.queued + sum(queue.waiting for queue in in_index)
+            views.append(_view(LaneView, in_executor, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
         return tuple(views)
 
     def _reasons(self) -> tuple[ReasonView, ...]:

@@ -1,18 +1,15 @@
 """Decides when the tasks of an in-memory test cluster run.
 
-In *eager mode* (`at_once`), a task runs as soon as it is due. Otherwise it runs only when the test asks. Tasks are
-identified by integer *keys*.
+By default, a task runs only when the test asks for it. In *eager mode* (`at_once`), it runs as soon as it is due: after
+each request, the client calls `take_due` and passes the resulting *keys* (task IDs) to `run_submitted`.
 
 Blocking and asyncio clients share this logic, so it is written as generators (`Steps`). A generator yields a task to
-run, a list of tasks to run as one batch, or a number of seconds to sleep. `drive` or `drive_awaited` does that, and
-sends the outcomes back.
+run, a list of tasks to run as one batch, or a number of seconds to sleep. `drive` or `drive_awaited` performs each
+step, and sends the outcomes back.
 
-After each request, the client calls `take_due` to collect the tasks that have become due, and `run_submitted` to run
-them.
-
-The caller may itself be a handler that submits tasks. It is recognized by the `_RunScope` that is open while handlers
-run. Its tasks are queued in that scope and run after it returns, so a long chain causes no deep recursion. If the
-handler waits for them or asks for their state, they run at that point instead.
+A handler may itself submit tasks. If handler A submits task B, running B inside A would turn a long chain of tasks into
+deep recursion. B is therefore queued in a `_RunScope`, which is open while handlers run, and starts after A returns.
+B runs sooner only if A waits for it or asks for its state.
 """
 
 from __future__ import annotations
@@ -69,8 +66,8 @@ class TaskRuns:
     def take_due(self) -> list[int]:
         """Return the keys that have become due in eager mode. The caller must pass them to `run_submitted`.
 
-        Unless the caller is a handler, which only queues them, the tasks are about to start. They count as running from
-        now on, so that another thread that waits for them does not give up in the meantime.
+        Outside a handler, the tasks are about to start. They count as running from now on, so that another thread that
+        waits for them does not give up in the meantime.
         """
         with self._lock:
             keys = self._cluster.tasks.take_due() if self.at_once else []
@@ -91,7 +88,7 @@ class TaskRuns:
                 self._starting.difference_update(keys)
 
     def run_if_in_handler(self, keys: Sequence[int]) -> Steps[None]:
-        """Run these tasks now if the caller is a handler, whose tasks would otherwise stay queued until it returns."""
+        """Inside a handler, run these tasks now instead of after the handler returns. Elsewhere, do nothing."""
         if _current_scope() is not None:
             yield from self._run_each(keys)
 
@@ -138,7 +135,8 @@ class TaskRuns:
             with self._lock:
                 waiting = self._cluster.tasks.waiting()
                 if not waiting:
-                    counts, _ = self._cluster.count([range(key, key + 1) for key in sorted(keys)])
+                    key_ranges = [range(key, key + 1) for key in sorted(keys)]
+                    counts, _ = self._cluster.count(key_ranges)
                     return counts
             keys.update(waiting)
             yield from self._run_each(waiting)
@@ -152,7 +150,8 @@ class TaskRuns:
 
     def _any_unfinished(self, keys: Sequence[int]) -> bool:
         with self._lock:
-            return bool(self._cluster.wait(keys, timeout_s=0.0))
+            unfinished = self._cluster.wait(keys, timeout_s=0.0)  # does not block
+            return bool(unfinished)
 
     def _next_ms(self) -> int | None:
         with self._lock:
@@ -180,19 +179,19 @@ class TaskRuns:
         scope = _current_scope()
         if scope is not None:
             for key in keys:
-                yield from self._run(key, scope, early)
+                yield from self._run_with_retries(key, scope, early)
             return
         scope = _RunScope(queued=deque(keys))
         token = _scope.set(scope)
         try:
             while scope.queued:
-                yield from self._run(scope.queued.popleft(), scope, early)
+                yield from self._run_with_retries(scope.queued.popleft(), scope, early)
         finally:
             scope.is_open = False
             _scope.reset(token)
 
-    def _run(self, key: int, scope: _RunScope, early: bool) -> Steps[None]:
-        """Run all attempts of a task, except for retries that the handler asked to delay.
+    def _run_with_retries(self, key: int, scope: _RunScope, early: bool) -> Steps[None]:
+        """Run a task, and retry it until it has finished or its next retry is not due yet.
 
         If the task has a batch handler, the queued tasks that fit into the same batch run with it.
         """
@@ -202,21 +201,21 @@ class TaskRuns:
                 self._starting.discard(key)
                 if not tasks.is_runnable(key, early=early):
                     return
-                handler, batch = tasks.handler_of(key), tasks.batch_of(key, scope.queued)
-                pending = {
-                    task_key: task for task_key in batch or [key] if (task := tasks.begin_attempt(task_key)) is not None
-                }
-            yield from self._run_attempts(pending, handler if batch else None, scope)
+                handler = tasks.handler_of(key)
+                batch = tasks.batch_of(key, scope.queued)  # empty unless the handler takes batches
+                keys = batch or [key]
+                pending = {each: task for each in keys if (task := tasks.begin_attempt(each)) is not None}
+            yield from self._finish_attempts(pending, handler if batch else None, scope)
             with self._lock:
-                for status in map(tasks.status, batch or [key]):
+                for status in map(tasks.status, keys):
                     if status.state is TaskState.DEAD:  # pytest shows the log of a failing test
                         _log.warning("task %d of handler %r failed permanently: %s", status.key, handler, status.error)
-                self._cluster.recurring.fire()  # a firing may have waited for the end of this run
+                self._cluster.recurring.fire()  # a schedule may have waited for the end of this run
                 if self.at_once:
                     scope.queued.extend(tasks.take_due())
             early = False  # a retry must be due
 
-    def _run_attempts(self, pending: dict[int, Task], batch_handler: str | None, scope: _RunScope) -> Steps[None]:
+    def _finish_attempts(self, pending: dict[int, Task], batch_handler: str | None, scope: _RunScope) -> Steps[None]:
         """Finish one attempt of each task. `batch_handler` is the name of their handler if it takes batches.
 
         An attempt may take several calls: the handler can be preceded by its *check*, a function that reports whether
@@ -225,12 +224,18 @@ class TaskRuns:
         tasks = self._cluster.tasks
         while pending:
             # Only calls of the batch handler run together. Checks, which have their own handler names, run alone.
-            single_key = next((key for key, task in pending.items() if task.handler != batch_handler), None)
+            solo_key = next((key for key, task in pending.items() if task.handler != batch_handler), None)
             pending_keys = list(pending)
-            called_keys = pending_keys if single_key is None else [single_key]
+            step: Task | list[Task]
+            if solo_key is None:
+                called_keys = pending_keys
+                step = list(pending.values())
+            else:
+                called_keys = [solo_key]
+                step = pending[solo_key]
             scope.running.update(pending_keys)
             try:
-                outcomes = yield list(pending.values()) if single_key is None else pending[single_key]
+                outcomes = yield step
                 assert outcomes is not None
             except BaseException:
                 with self._lock:

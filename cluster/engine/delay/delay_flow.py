@@ -1,27 +1,23 @@
-"""Moves delayed tasks from tier to tier, and dispatches them when they are due.
+"""Moves delayed tasks through the delay topics, and dispatches them when they are due.
 
-A *tier* is a Kafka topic in which every record waits equally long: 15 s, one minute, four minutes and so on. A task
-passes through ever shorter tiers, and spends its last seconds in an in-memory heap. Tasks with a delay under 15 s are
-written to the `near` topic, which has no wait. To *fire* a task is to take it from the heap and dispatch it.
+A Kafka partition is read in order, so a long delay would hold up the shorter ones behind it. Delayed tasks therefore
+wait in *tiers*: topics in which every record waits equally long (15 s, one minute, four minutes and so on). A task
+passes through ever shorter tiers, and spends its last seconds in an in-memory heap. A task with a delay under 15 s
+starts in the `near` topic, which has no wait.
 
-Partitions are owned by partition `number`: the node that owns number 3 reads partition 3 of every tier.
+`DelayFlow` does no I/O. It returns instructions, and its caller reports their results. A *move* writes a record to
+another topic. To *fire* a task is to take it from the heap and dispatch it.
 
-`DelayFlow` does no I/O. It returns instructions (`Pause`, `Resume`, `Move` and `RunHere`), and its caller reports their
-results:
-
-    read from a tier -> its wait is not over -> Pause the partition until then
+    read from a tier -> its wait is not over -> Pause the partition, and Resume it when the wait is over
                      -> due in 15 s or more  -> Move to the next tier
                      -> due sooner           -> heap
     read from `near` -> heap
-    heap -> due -> RunHere, if this node accepts the task -> the caller calls `ran`, or `requeue` if it did not run
-                -> Move to the task topic otherwise       -> the caller calls `moves_acked`
+    fire -> RunHere, if this node accepts the task -> the caller calls `ran`, or `requeue` if it did not run
+         -> Move to the task topic otherwise       -> the caller calls `moves_acked`
 
-An offset *completes*, and may be committed, only when Kafka has acknowledged the moved record, or when the task has run
-and is *marked* as executed in the *ledger*, the state that Raft replicates. The partition's next owner therefore reads
-again whatever was interrupted. The resulting duplicates have the same *key* (task ID), and are detected where they run.
-
-Two kinds of record are dropped on the way: tasks that are already executed, usually because they were cancelled, and
-records that an operator has *replaced* with a copy that is due now, in order to run the task early.
+A record's offset *completes*, and may be committed, only when Kafka has acknowledged the move, or when the task is
+recorded as executed. After a crash, the partition's next owner therefore reads the unfinished records again. That can
+duplicate a task, but the copies have the same task ID and are detected where they run.
 
 The heap and the unacknowledged moves are bounded. At either bound, the partition is paused too. Records that the Kafka
 client had already fetched from a paused partition are read again when it resumes.
@@ -54,7 +50,7 @@ from quorate.cluster.values.log.queues import QueueId
 
 MOVE_EARLY_MS = 250  # a record this close to the end of its wait moves now, because pausing discards the read-ahead
 MOVES_MAX = 10_000  # records sent and not acknowledged
-OPEN_OFFSETS_MAX = 200_000  # per partition; the heap may hold all of them
+OPEN_OFFSETS_MAX = 200_000  # read but not completed, per partition; the heap may hold all of them
 CAPACITY_POLL_MS = 20  # the interval between checks for free capacity
 RESUME_REPEAT_MS = 2000  # the Kafka client can lose a seek, so a resume is repeated until a record arrives
 CLOCK_SKEW_MS = 1000  # how far a previous owner's clock may have been ahead
@@ -88,23 +84,28 @@ class _Partition:
     Attributes:
         wait_s: The tier's wait, or None for the `near` topic.
         since_ms: When the partition was assigned.
+        is_clean: Whether the previous owner handed it over gracefully.
         is_leaving: Whether it is being handed over to another node.
+        moving: The number of its moves that Kafka has not acknowledged.
         window: The offsets that were read, and which of them have completed.
         next_offset: The offset that is expected next.
         paused_until_ms: When to resume the partition, or None if it is not paused.
+        resumed_ms: When it was resumed, or None once a record has arrived.
+        gap: The last gap in the offsets, as (expected, received).
+        is_truncated: Whether Kafka truncated its log. Records already read still fire, but no offset is committed.
     """
 
     wait_s: int | None
     since_ms: int
-    is_clean: bool  # whether the previous owner handed over gracefully
+    is_clean: bool
     is_leaving: bool = False
-    moving: int = 0  # records sent and not acknowledged
+    moving: int = 0
     window: OffsetWindow = field(default_factory=OffsetWindow)
     next_offset: int | None = None
     paused_until_ms: int | None = None
-    resumed_ms: int | None = None  # set from a resume until the next record is read
-    gap: tuple[int, int] | None = None  # the last gap in the offsets: (expected, received)
-    is_truncated: bool = False  # the log was truncated: records already read still fire, but no offset is committed
+    resumed_ms: int | None = None
+    gap: tuple[int, int] | None = None
+    is_truncated: bool = False
 
 
 class _Waiting(NamedTuple):
@@ -117,11 +118,15 @@ class _Waiting(NamedTuple):
 class DelayFlow:
     """The state of the tier partitions that this node owns.
 
+    A node owns the same partition number in every tier, for example partition 3 of each. A `TierPartition` identifies
+    one partition during one *assignment*, a period of reading it.
+
     Args:
         routes: The destinations of the records.
-        executed: Returns for each key whether the ledger has it marked as executed.
-        is_confirmed: Takes the ID that `replacement_of` computes for a record. Returns whether the ledger confirms that
-            a replacement with this ID was stored, in which case the original record is dropped.
+        executed: Returns for each task ID whether the task is recorded as executed. Such a task, usually a cancelled
+            one, is dropped.
+        is_confirmed: Returns whether a record was replaced, given the ID that `replacement_of` computes for it. An
+            operator runs a task early by storing a copy that is due now, and the original record is then dropped.
 
     Attributes:
         counters: The numbers of records that were "fired", moved to a shorter tier ("climbed"), "dropped" as executed
@@ -187,9 +192,8 @@ class DelayFlow:
     def truncated(self, tier_partition: TierPartition, fresh: TierPartition, now_ms: int) -> None:
         """Handle a truncated log, in which new records reuse the offsets of lost ones.
 
-        A `TierPartition` identifies a Kafka partition during one *assignment*, a period of reading it. The new records
-        are read under the new assignment `fresh`, so that their offsets are not confused with the old ones. Records
-        that were already read under `tier_partition` still fire, even if Kafka has lost them.
+        The new records are read under the new assignment `fresh`, so that their offsets are not confused with the old
+        ones. Records that were already read under `tier_partition` still fire, even if Kafka has lost them.
         """
         former = self._partitions[tier_partition]
         former.is_truncated, former.paused_until_ms, former.resumed_ms = True, None, None
@@ -227,11 +231,9 @@ class DelayFlow:
             delayed = _decoded(record)
             paused_until_ms = self._paused_until_ms(partition, raw, delayed, len(to_next_tier), now_ms)
             if paused_until_ms is not None:
-                partition.next_offset, partition.paused_until_ms, partition.resumed_ms = (
-                    raw.offset,
-                    paused_until_ms,
-                    None,
-                )
+                partition.next_offset = raw.offset  # this record is read again after the pause
+                partition.paused_until_ms = paused_until_ms
+                partition.resumed_ms = None
                 out.append(Pause(tier_partition=tier_partition))
                 break
             partition.window.deliver([raw.offset])
@@ -289,12 +291,12 @@ class DelayFlow:
         return out
 
     def ran(self, records: Sequence[MovingRecord]) -> None:
-        """Complete the offsets of tasks that have run on this node and are marked."""
+        """Complete the offsets of tasks that have run on this node and are recorded as executed."""
         for record in records:
             self._complete(record)
 
     def requeue(self, queue: QueueId, records: Sequence[MovingRecord]) -> list[Move]:
-        """Move due tasks to the task topic. Their values must be the encoded tasks, as in `RunHere`."""
+        """Move due tasks to the task topic. Each record's value must already be unwrapped to `Delayed.value`."""
         header = header_of(queue)
         return self._moves((self._routes.tasks, record._replace(value=header + record.value)) for record in records)
 
@@ -305,7 +307,10 @@ class DelayFlow:
             self._complete(record)
 
     def is_wanted(self, record: MovingRecord) -> bool:
-        """Return whether to retry a failed move. If this node has lost its partition, the move is counted as ended."""
+        """Return whether to retry a failed move, which is the case while this node owns the record's partition.
+
+        Otherwise the move is abandoned, and this call subtracts it from `moving`.
+        """
         if record.tier_partition in self._partitions:
             return True
         self._moving -= 1
@@ -334,7 +339,7 @@ class DelayFlow:
         that only an upgraded node can read, so it must not be dead-lettered there.
         """
         try:
-            self._routes.queue(delayed)
+            self._routes.queue(delayed)  # called only to check that the task can be decoded
         except RecordError as error:
             return [self._dead_letter(record, error)]
         self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))

@@ -76,7 +76,7 @@ def read_spans(
 
 
 def holds_checkpoint(message: Message) -> bool:
-    """Return whether this is a checkpoint. A result may start with the same bytes."""
+    """Return whether this is a checkpoint. The topic matters, because a task's result can look like one."""
     return is_checkpoint(message.value()) and not is_results_topic(message.topic() or "")
 
 

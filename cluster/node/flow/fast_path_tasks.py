@@ -1,15 +1,14 @@
 """Performs the I/O of the fast path, which runs the first attempt of an at-least-once task.
 
-The *ledger* is the state that Raft replicates, and `KeyService` is this node's access to it. It knows a task by its
-*key*, an integer ID. Other tasks need a *claim* in the ledger, the exclusive right to run them, before they start. The
-fast path skips the claim, and only writes a *mark* afterwards, which records the task as finished. A mark is
-*overtaken* if another node has taken over the task in the meantime.
+Normally, a node must claim a task in the *ledger*, the state that Raft replicates, before running it. The fast path
+skips the claim. It runs the task, and only afterwards writes a *mark* to the ledger, which records the task's *key*
+(integer ID) as finished.
 
-`FastPath` makes the decisions: it is a state machine that receives events and returns instructions. `FastPathTasks`
-carries out those instructions, by writing to Kafka and to the ledger, and reports the answers back as new events.
+The decisions are made by `FastPath`, a state machine that receives events and returns instructions. This module carries
+out those instructions, by writing to Kafka and to the ledger, and reports the answers back as new events.
 
-Only the *flow thread*, which owns a node's queues and its tasks in flight, uses this module. It handles up to a hundred
-thousand tasks per second, so it works in batches wherever it can.
+Only the *flow thread*, which dispatches a node's tasks, uses this module. That thread handles up to a hundred thousand
+tasks per second, so the work is batched wherever possible.
 """
 
 from __future__ import annotations
@@ -49,11 +48,14 @@ ToStore = StoreResults | StoreDead
 
 
 class FastPathTasks:
-    """Connects a `FastPath` to Kafka and the ledger. The flow thread passes events to `handle`, and calls `turn` often.
+    """Connects a `FastPath` to Kafka and the ledger.
 
-    Results go to two lists, which the caller empties. `runs` receives the tasks that the executor should run. `settled`
-    receives the Kafka records that the fast path is done with: `Complete` if their offsets may be committed, and
-    `GiveBack` if they must be dispatched again.
+    The flow thread passes events to `handle`, and calls `turn` in each iteration of its loop. It also empties two lists
+    that this class appends to:
+
+    - `runs` has the tasks that the executor should run.
+    - `settled` has the Kafka records that the fast path is done with: `Complete` if their offsets may be committed, and
+      `GiveBack` if they must be dispatched again.
 
     `store` writes to Kafka, and retries until the write is acknowledged. `history_buffer` collects finished runs for
     the run history.
@@ -72,11 +74,11 @@ class FastPathTasks:
     ) -> None:
         self._prefix, self.store, self._settled = prefix, store, settled
         self._ledger_calls, self._history_buffer = LedgerCalls(ledger, wake), history_buffer
-        self.overtaken = 0
+        self.overtaken = 0  # tasks that another node took over before their mark arrived
         self.fast_path = fast_path
         self.dead_lettered: Counter[str] = Counter()  # tasks that were dead-lettered without running, by handler
         self.runs: list[Task] = []
-        self.counters = dict.fromkeys(("marked", "done", "dead", "cancelled", "expired"), 0)
+        self.counters = dict.fromkeys(("marked", "done", "dead", "cancelled", "expired"), 0)  # total, and by outcome
 
     @property
     def ledger_retries(self) -> int:
@@ -90,7 +92,7 @@ class FastPathTasks:
         for instruction in self.fast_path.handle(event):
             self._execute(instruction)
 
-    def _stored(self, request: ToStore, positions: Sequence[int]) -> None:
+    def _on_stored(self, request: ToStore, positions: Sequence[int]) -> None:
         """Continue after Kafka has acknowledged the records at `positions` of a write."""
         match request:
             case StoreDead(key=None, complete=complete):  # the record is not a task, so there is nothing to mark
@@ -109,13 +111,13 @@ class FastPathTasks:
         """
         self._ledger_calls.has_mark_waiters = has_mark_waiters
         for request, positions in self.store.stored(now):
-            self._stored(request, positions)
+            self._on_stored(request, positions)
         self.store.send_again(now)
         for event in self._ledger_calls.events(now):
             # The fast path sends only marks to the ledger, so no other kind of answer can arrive.
             assert isinstance(event, MarkAnswered), "nothing else is asked here"
             keys = event.keys
-            if ExecuteAnswer.OVERTAKEN in event.answers:
+            if ExecuteAnswer.OVERTAKEN in event.answers:  # another node has taken over some of these tasks
                 pairs = list(zip(event.keys, event.answers, strict=True))
                 overtaken = [key for key, answer in pairs if answer is ExecuteAnswer.OVERTAKEN]
                 keys = [key for key, answer in pairs if answer is not ExecuteAnswer.OVERTAKEN]
@@ -143,13 +145,16 @@ class FastPathTasks:
                 self.store.store(instruction, results_topic(self._prefix), records)
             case StoreDead(key=key, value=value, queue=queue):
                 # Write to the dead-letter topic. A record that is not a task has no key or queue, and is kept as it is.
-                raw_key, topic = instruction.raw_key, ""
+                raw_key = instruction.raw_key
+                origin = ""
                 if key is not None and queue is not None:
                     self._history_buffer.record(key, value, RunState.DEAD, error=instruction.reason)
                     self.dead_lettered[decode_envelope(value).handler] += 1
-                    # A dead-letter record has no queue header. The tenant is therefore stored in the value, and the
-                    # queue's lane (cost class) and priority are stored in the form of a topic name.
-                    raw_key, value = encode_key(key), with_tenant(value, queue.tenant)
-                    topic = lane_topic(self._prefix, queue.lane, queue.priority)
-                dead = encode_dead(instruction.reason, value, topic=topic)
+                    raw_key = encode_key(key)
+                    # The dead-letter format has no field for the task's queue. The tenant goes into the value instead.
+                    # The lane (cost class) and priority go into `origin`, as the name of the topic that earlier
+                    # versions used for that lane and priority.
+                    value = with_tenant(value, queue.tenant)
+                    origin = lane_topic(self._prefix, queue.lane, queue.priority)
+                dead = encode_dead(instruction.reason, value, topic=origin)
                 self.store.store(instruction, dead_topic(self._prefix), [(raw_key, dead)])

@@ -113,8 +113,8 @@ class OperatorChanges:
         """
         check(change, is_in_force=self._limits.table.state.in_force(change) is not None)
         if change.verb is Verb.SET and change.subject.kind in CLUSTER_WIDE:
-            # A member that runs 0.1 would ignore a cluster-wide limit. This empty request changes nothing, but is
-            # refused while there is such a member.
+            # A member that runs 0.1 would ignore a cluster-wide limit. Detect such a member by requesting no
+            # shares of any limit: that changes nothing, but the ledger refuses it while a member runs 0.1.
             self._ledger.share([], timeout_s=timeout_s)
         try:
             return legacy_limits.command(change)
@@ -171,7 +171,7 @@ class OperatorChanges:
                 raise Refused(f"session {session} belongs to {found.node}, not to {node}")
             if node not in self._ledger.away():  # the voters that this node is not connected to
                 raise Refused(f"cannot close the session: {node} is still connected")
-            if not is_refused(node):
+            if not is_refused(node):  # attempts a TCP connection
                 raise Refused(
                     f"cannot close the session: {node} does not refuse connections, so it may still be running"
                 )

@@ -1,32 +1,36 @@
-"""The names and partition counts of a cluster's topics and offset groups.
+"""The names and partition counts of a cluster's Kafka topics, and the names of its groups, lanes and priorities.
 
-The topics are `<prefix>.tasks`, `<prefix>.delay.<tier>`, `<prefix>.dead`, `<prefix>.results`, `<prefix>.history` and
-`<prefix>.cluster`. `legacy_topics.py` has those of earlier versions.
+    <prefix>.tasks         tasks that are due
+    <prefix>.delay.15s     a *delay tier*, in which every record waits 15 s; there is one for each wait in `TIERS_S`
+    <prefix>.delay.near    delayed tasks that are almost due
+    <prefix>.dead          the dead-letter queue
+    <prefix>.results       the results of tasks
+    <prefix>.history       recently finished runs
+    <prefix>.cluster       the *owner topic*, which records the cluster that owns this prefix
 
-A *lane* is a class of tasks with similar cost. A delay *tier* is a topic in which every record waits equally long, and
-the *near* tier holds the tasks that are almost due. *Voters* are the nodes that vote in Raft; only they own partitions.
+The *legacy topics*, which earlier versions used, are in `legacy_topics.py`.
 """
 
 from __future__ import annotations
 
 from quorate.cluster.values.log.delay_tiers import TIERS_S
 
-LANES = ("cpu-short", "cpu-long", "io-short", "io-long")
-PRIORITIES = ("high", "normal", "low")  # for a submit to choose from
+LANES = ("cpu-short", "cpu-long", "io-short", "io-long")  # a lane is a class of tasks with similar cost
+PRIORITIES = ("high", "normal", "low")  # the priorities that a caller can give a task
 DUE = "due"  # the priority of delayed tasks that run as soon as they are due
-QUEUES = (DUE, *PRIORITIES)  # one queue per priority, highest first
+QUEUES = (DUE, *PRIORITIES)  # all priorities, highest first
 PARKED = "parked"  # in backlog reports: tasks that cannot run now, such as those of a paused or missing handler
 DELAYED = "delayed"  # in backlog reports: all delay tiers together
-PARTITIONS = 6
+PARTITIONS = 6  # the default for a topic
 TASK_PARTITIONS_MAX = 96
-TIER_PARTITIONS = 3  # records are only moved on from a tier, and one reader moves tens of thousands per second
-# For a handler without a declared or learned lane. Each task there has a process to itself, so it is measured exactly.
+TIER_PARTITIONS = 3  # enough, because a tier's consumer only forwards records, tens of thousands per second
+# The lane of a handler whose cost is unknown. A task in this lane has its own process, so its cost is measured exactly.
 DEFAULT_LANE = "cpu-short"
 DEFAULT_ASYNC_LANE = "io-short"
 
 
 def tasks_topic(prefix: str) -> str:
-    """Return the task log. Its offsets, and those of legacy topics, are committed to a group of the same name."""
+    """Return the task topic. This is also the name of the consumer group for it and for the legacy topics."""
     return f"{prefix}.tasks"
 
 
@@ -44,22 +48,26 @@ def history_topic(prefix: str) -> str:
 
 
 def delay_topic(prefix: str, wait_s: int | None) -> str:
-    """Return the topic of the tier with this wait, or of the near tier for None."""
+    """Return the topic of the tier with this wait, or the near topic for None."""
     return f"{prefix}.delay.near" if wait_s is None else f"{prefix}.delay.{wait_s}s"
 
 
 def delay_topics(prefix: str) -> dict[str, int | None]:
-    """Return the wait of each delay tier, by topic."""
+    """Return the wait of each delay topic, by name. The wait of the near topic is None."""
     return {delay_topic(prefix, wait_s): wait_s for wait_s in (None, *TIERS_S)}
 
 
 def delay_group(prefix: str) -> str:
-    """Return the group to which the offsets of all delay tiers are committed."""
+    """Return the group to which the offsets of all delay topics are committed."""
     return f"{prefix}.delay"
 
 
 def partitions_of(topic: str, voters: int) -> int:
-    """Return how many partitions a topic needs. The task topic gets two per voter, to balance ownership."""
+    """Return how many partitions a topic needs in a cluster with `voters` voting Raft nodes.
+
+    The voters divide the task topic's partitions among themselves. To balance their load, the count is doubled until
+    there are at least two partitions per voter, or `TASK_PARTITIONS_MAX` in all.
+    """
     if is_owner_topic(topic) or is_history_topic(topic):
         return 1
     if is_tier(topic):
@@ -81,7 +89,7 @@ def is_owner_topic(topic: str) -> bool:
 
 
 def is_tier(topic: str) -> bool:
-    """Return whether this is a delay tier other than the near tier. Its records are only moved on, never run."""
+    """Return whether this is a delay tier. The near topic is not one."""
     return ".delay." in topic and not topic.endswith(".near")
 
 
@@ -99,7 +107,7 @@ def is_history_topic(topic: str) -> bool:
 
 
 def keyed_topics(prefix: str) -> list[str]:
-    """Return the topics whose record keys are task keys, without legacy topics."""
+    """Return the topics whose record keys are task IDs, without legacy topics."""
     return [tasks_topic(prefix), *delay_topics(prefix), dead_topic(prefix), results_topic(prefix)]
 
 
@@ -109,7 +117,10 @@ def all_topics(prefix: str) -> list[str]:
 
 
 def all_groups(prefix: str) -> list[str]:
-    """Return the consumer groups to which nodes commit offsets and heartbeats. Nodes never join them."""
+    """Return the consumer groups to which nodes commit offsets. Nodes never join them.
+
+    The group that is named after the owner topic holds the nodes' heartbeats, in the metadata of its offset.
+    """
     return [tasks_topic(prefix), delay_group(prefix), owner_topic(prefix)]
 
 
