@@ -1,13 +1,13 @@
 """Batches calls to the ledger into Raft entries and distributes the answers. It does no I/O and reads no clock.
 
 The *ledger* is the state that Raft replicates, and a *call* is one command for it with a deadline and a callback. Calls
-wait in a queue until the ledger has opened a *session*, a lease, for this node. They also accumulate while earlier
+wait in a queue until this node has a *session*, a lease that the ledger grants. They also accumulate while earlier
 entries are in flight, so a busy node commits many calls together and an idle node commits each one immediately. Calls
 of the same kind are merged into one command (`command_batch.py`).
 
 An entry is identified by `proposer`, the random ID of this process, and a sequence number, `seq`. An unanswered entry
-is *resent* automatically under the same ID. The ledger applies it only once, and stores its answers for any duplicate.
-Each new entry says in `answered_below` which of these stored answers are no longer needed.
+is resent automatically under the same ID. This is safe, because the ledger applies an entry only once, and stores its
+answers in case a duplicate arrives.
 
 Every call ends exactly once, in one of three ways:
 
@@ -15,9 +15,9 @@ Every call ends exactly once, in one of three ways:
 - It is refused, because it was never proposed or the ledger rejected it.
 - Its outcome is *unknown*, because it was proposed but not answered by its deadline.
 
-With an unknown outcome the caller gets a *call ID*, `PROPOSER-SEQ-POSITION`, where the position is that of the call in
-its entry. The caller may pass this ID to `repeat` to learn the answer. Although the call has ended, its entry is
-therefore kept for `UNKNOWN_KEPT_S`, together with any answers that arrive late.
+After an unknown outcome, the caller can still learn the answer. The error carries a call ID such as `77-5-2`, for the
+call at position 2 in entry 5 of proposer 77, which the caller passes to `repeat`. To make that possible, the entry is
+kept for `UNKNOWN_KEPT_S`, together with any answers that arrive late.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ CALLS_BYTES_MAX = 64 << 20
 GATHER_S = 0.002
 RESEND_FIRST_S = 0.3  # the wait before an unanswered entry is proposed again; it doubles up to RESEND_LAST_S
 RESEND_LAST_S = 2.0
-UNKNOWN_ENTRIES_MAX = 64  # kept for `repeat`; the ledger must store the answers to these and all later entries
+# The most entries that are kept for `repeat`. The ledger must store all answers from the oldest kept entry on.
+UNKNOWN_ENTRIES_MAX = 64
 UNKNOWN_KEPT_S = 60.0
 # With `--sync interval`, an entry that has only these commands is not flushed to disk immediately, so a power failure
 # may lose it. docs/develop/consensus.md describes the recovery.
@@ -53,17 +54,21 @@ REGULAR_LAZY, REGULAR_URGENT = b"\x00\x00", b"\x00\x01"
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Call:
-    """One call. `command(session)` builds its ledger command, and `end(answer, error)` is called exactly once."""
+    """One call to the ledger.
+
+    `command(session)` builds its command. `end(answer, error)` is the caller's callback. Invoke it through `finish` or
+    `fail`, which ensure that it runs only once.
+    """
 
     command: Callable[[int], list[Any]]
     end: Callable[[Any, ConsensusError | None], None]
     deadline: float
     size_bytes: int = 32  # an upper estimate of the encoded command
-    needs_session: bool = False  # if the session turns out to be closed, send the call again in the next one
+    needs_session: bool = False  # if refused because the session has closed, requeue the call for the next session
     urgent: bool = False  # flush the entry before acknowledging it, whatever its commands
     is_membership_change: bool = False  # such a call must be alone in its entry
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
-    opens_session: bool = False  # all other calls wait for this one, because they need an open session to take effect
+    opens_session: bool = False  # only such a call is proposed while the node has no session
     opcode: int = 0  # set for commands that some members may not support
     ended: bool = False
 
@@ -148,10 +153,10 @@ class GroupCommit:
         except ValueError:
             call.fail(Refused(f"{call_id!r} is not a call ID: pass OutcomeUnknown.call_id"))
             return
+        # The original entry is either kept in `unknown`, or still in flight for the sake of its other calls.
         kept = self.unknown.get(seq)
         entry = self.in_flight.get(seq)
-        # A call that ends with an unknown outcome is removed from `entry.calls`, even if its entry stays in flight.
-        has_ended_in_flight = entry is not None and position not in entry.calls
+        has_ended_in_flight = entry is not None and position not in entry.calls  # `expire` removed the call
         if proposer != self.proposer or (kept is None and not has_ended_in_flight):
             call.fail(
                 OutcomeUnknown(
@@ -199,6 +204,7 @@ class GroupCommit:
             else:
                 batch.add_mergeable(call.mergeable)
         commands, locations = batch.finish()
+        # Let the ledger forget the answers to earlier entries that can no longer be resent or repeated.
         answered_below = min(min(self.in_flight, default=seq), min(self.unknown, default=seq))
         try:
             data = encode_entry(Entry(self.proposer, seq, answered_below, time_ms, commands))
@@ -273,7 +279,7 @@ class GroupCommit:
             return
         if entry.has_unknown_call:
             self._keep_unknown(seq, entry, answers, now)
-        to_resend: list[Call] = []
+        to_requeue: list[Call] = []
         for position, call in entry.calls.items():
             location = entry.locations[position]
             answer = location.of(answers)
@@ -282,15 +288,15 @@ class GroupCommit:
             elif call.needs_session and has_code(answer, RefusalCode.SESSION_CLOSED) and call.deadline > now:
                 if entry.session == self.session:  # otherwise this is a late answer from an earlier session
                     self.session = None
-                to_resend.append(call)  # it had no effect, so it is sent again in the next session
+                to_requeue.append(call)  # the call had no effect, so it can wait for the next session
             elif location.is_merged and call.deadline > now:
-                call.mergeable = None  # one of the merged calls is invalid, so each is sent again separately
-                to_resend.append(call)
+                call.mergeable = None  # one of the merged calls is invalid, so each gets a command of its own
+                to_requeue.append(call)
             else:
                 _finish_or_refuse(call, answer)
-        self.waiting.extendleft(reversed(to_resend))
-        self.waiting_bytes += sum(call.size_bytes for call in to_resend)
-        self._expire_at = min([self._expire_at, *(call.deadline for call in to_resend)])
+        self.waiting.extendleft(reversed(to_requeue))
+        self.waiting_bytes += sum(call.size_bytes for call in to_requeue)
+        self._expire_at = min([self._expire_at, *(call.deadline for call in to_requeue)])
 
     def end_membership_changes(self, members: tuple[str, ...], now: float) -> None:
         """End all pending membership changes. Call after applying a change or a snapshot, with the resulting `members`.

@@ -1,24 +1,20 @@
 """The sweep: a background pass over tasks that wait for a long time, such as those of a paused handler.
 
-A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*. The tasks of one queue in one
-partition form a *subqueue*. A task is normally examined only when it is about to run, so a blocked queue would keep its
-cancelled and expired tasks forever. The sweep reads such tasks from Kafka, a range of offsets at a time, and:
+A node keeps an in-memory *index* of the unfinished tasks in its Kafka partitions. For each partition, and for each
+*subqueue* (the part of one queue that is in one partition), the index has a bitmap of unfinished offsets, named `open`.
+Long waits cause two problems, which the sweep solves by reading the waiting records from Kafka again.
 
-- removes those that are already *executed*, which means that the *ledger* (the state that Raft replicates) has an
-  outcome for their *key* (task ID);
-- discards those that have expired or that an operator has purged;
-- rewrites those of a renamed handler.
+First, a task is normally examined only when it is about to run, so a blocked queue would keep its cancelled and expired
+tasks forever. The sweep looks up each task's key (its ID) in the *ledger*, the state that Raft replicates, and:
 
-It does not discard or rewrite a task that a live node has *claimed* in the ledger in order to run it.
+- removes the task from the index if the ledger already has its outcome;
+- otherwise keeps the task if a live node has claimed it in order to run it;
+- otherwise discards the task if it has expired or was purged, or rewrites it if its handler was renamed.
 
-One old task also holds back the committed offset, so Kafka must keep all finished records after it. When those outweigh
-the unfinished ones, the sweep *copies forward*: it writes the unfinished records to the end of the same partition, and
-removes each original from the index once all replicas have its copy. An original and its copy are two records with one
-key, like a repeated submit, so it does not matter if the original is running, or if a crash leaves both.
-
-Both a `Partition` and a `Subqueue` keep the offsets of their unfinished tasks in a bitmap named `open`. A partition's
-`position` is the offset up to which the node has read it. A subqueue's `origin` identifies its queue and partition. The
-counters call long-waiting tasks *parked*.
+Second, one old task holds back the committed offset, so Kafka must keep all the finished records after it. When the
+finished records take more space than the unfinished ones, the sweep *copies forward*: it writes the unfinished records
+to the end of the same partition, and removes each original from the index once all replicas have its copy. The two
+records have the same key, like a repeated submit, so it is harmless if the original is running or a crash leaves both.
 
 This module does no I/O. `plan` chooses the offsets, `next_range` says which to read, and `visit` evaluates the records.
 """
@@ -50,8 +46,8 @@ from quorate.consensus import Claim, ClaimState, Outcome
 STALE_MS = 1000  # a subqueue whose oldest task is younger than this is not swept, unless it is paused or renamed
 SWEEP_INTERVAL_S_PER_TASK = 0.001  # a longer subqueue is searched less often for cancelled and expired tasks
 RANGE_OFFSETS_MAX = 2000
-# Copying forward starts at either threshold. Each is a pair: the bytes of finished records that follow the oldest
-# unfinished one, and the seconds for which some task has stayed unfinished.
+# Thresholds for copying forward, as (bytes, seconds). For example, the first is reached when Kafka keeps over 16 MiB of
+# finished records and some task has been unfinished for 10 s. Either threshold is enough.
 COPY_AFTER = ((16 << 20, 10.0), (1 << 20, 300.0))
 COPIES_IN_FLIGHT_MAX = 5000
 
@@ -73,13 +69,14 @@ class _Pass:
 class Sweep:
     """Plans and evaluates sweeps.
 
-    `is_busy(key)` says whether the task is in progress on this node, or was passed to another node to run. `ordering`
-    holds the tasks that must run in order and are waiting for a predecessor. They wait there, not in their subqueue.
+    `is_busy(key)` says whether the task is in progress on this node, or was passed to another node to run. A task that
+    must run after another one waits in `ordering` instead of in its subqueue.
 
     Attributes:
         copies_in_flight: Records whose `Copy` is in progress. The caller subtracts those that Kafka has acknowledged.
         copied_busy: Keys that were copied forward while they were busy. The caller does not dispatch their copies yet,
             because those would pile up behind a long task and count toward its tenant's concurrency limit.
+        counters: Statistics. Their names call long-waiting tasks "parked".
     """
 
     def __init__(
@@ -89,10 +86,10 @@ class Sweep:
         # The passes in progress by *assignment*: the number of one period in which this node owns a partition.
         self._passes: dict[int, _Pass] = {}
         self._rules = OperatorRules()
-        # The node's count of cancellations, and when it last changed.
-        self._cancellations, self._cancelled_s = 0, float("-inf")
-        # By assignment: how far the partition had been read at some earlier time, and that time. While an offset below
-        # that position is unfinished, its task has been waiting at least since then.
+        self._cancellations = 0  # the node's count of cancellations at the last `plan`
+        self._cancelled_at = float("-inf")  # when that count last changed
+        # By assignment: a past `Partition.position` (the offset up to which the node had read), and when it was noted.
+        # A task below that offset that is still unfinished has been waiting at least since then.
         self._earlier_positions: dict[int, tuple[int, float]] = {}
         self.copies_in_flight = 0
         self.copied_busy: set[int] = set()
@@ -107,8 +104,10 @@ class Sweep:
             for subqueue in self._index.subqueues():
                 subqueue.swept_below = 0
         if self._cancellations != (cancellations := self._node.cancellations()):
-            self._cancellations, self._cancelled_s = cancellations, now
-        self._rules, partitions = rules, self._index.partitions
+            self._cancellations = cancellations
+            self._cancelled_at = now
+        self._rules = rules
+        partitions = self._index.partitions
         self.copied_busy = set(filter(self._is_busy, self.copied_busy))
         self._earlier_positions = {
             assignment: earlier for assignment, earlier in self._earlier_positions.items() if assignment in partitions
@@ -120,26 +119,30 @@ class Sweep:
                 and not partition.is_leaving
                 and not self.copies_in_flight
             ):
-                # Visit the tasks to copy forward, and the unseen tasks of each subqueue that needs a sweep. Earlier
-                # sweeps have seen the offsets below `swept_below`, and `swept_s` is the time of the latest sweep.
-                offsets, copy_below = BitMap64(), self._copy_below(partition, now)
-                if copy_below:
-                    offsets = partition.open.copy()
-                    offsets.remove_range(copy_below, partition.position)
-                for subqueue in partition.subqueues.values():
-                    if self._needs_sweep(subqueue, partition, now, wall_ms):
-                        unseen = subqueue.open.copy()
-                        unseen.remove_range(0, subqueue.swept_below)
-                        offsets |= unseen
-                        subqueue.swept_below, subqueue.swept_s = partition.position, now
-                if offsets:
-                    self._passes[assignment] = _Pass(partition, offsets, copy_below)
-                    self.counters["parked_swept"] += 1
+                self._start_pass(assignment, partition, now, wall_ms)
+
+    def _start_pass(self, assignment: int, partition: Partition, now: float, wall_ms: int) -> None:
+        """Start a pass if the partition has tasks to copy forward, or subqueues that need a sweep."""
+        offsets = BitMap64()
+        copy_below = self._copy_below(partition, now)
+        if copy_below:
+            offsets = partition.open.copy()
+            offsets.remove_range(copy_below, partition.position)
+        for subqueue in partition.subqueues.values():
+            if self._needs_sweep(subqueue, partition, now, wall_ms):
+                unseen = subqueue.open.copy()
+                unseen.remove_range(0, subqueue.swept_below)  # earlier sweeps have seen these offsets
+                offsets |= unseen
+                subqueue.swept_below = partition.position
+                subqueue.swept_s = now
+        if offsets:
+            self._passes[assignment] = _Pass(partition, offsets, copy_below)
+            self.counters["parked_swept"] += 1
 
     def next_range(self) -> tuple[Partition, int, int] | None:
         """Return the partition and the range of offsets to read next, if any. Partitions take turns."""
         for assignment, current in list(self._passes.items()):
-            del self._passes[assignment]
+            del self._passes[assignment]  # if the pass has work left, it is added again at the end of the order
             current.offsets &= current.partition.open
             if current.offsets and assignment in self._index.partitions and not current.partition.is_leaving:
                 self._passes[assignment] = current
@@ -181,20 +184,21 @@ class Sweep:
     def _copy_below(self, partition: Partition, now: float) -> int:
         """Return the offset below which to copy tasks forward, or 0 if copying is not worthwhile yet.
 
-        It covers all tasks that have been read, not only the old ones, so that they keep their order.
+        All tasks that have been read are copied, not only the old ones, so that they keep their order.
         """
         assignment = partition.id.assignment
-        earlier_position, since_s = self._earlier_positions.get(assignment, (0, now))
-        # If even the oldest unfinished task was read after `since_s`, no task is known to be old. Start timing again.
+        earlier_position, noted_at = self._earlier_positions.get(assignment, (0, now))
+        # If even the oldest unfinished task was read after `noted_at`, no task is known to be old. Start timing again.
         if partition.oldest >= earlier_position:
             self._earlier_positions[assignment] = partition.position, now
             return 0
+        waited_s = now - noted_at
         _, shortest_wait_s = COPY_AFTER[0]
-        if is_legacy(partition.id.topic) or now - since_s < shortest_wait_s:  # legacy: a topic of an older version
+        if is_legacy(partition.id.topic) or waited_s < shortest_wait_s:  # legacy: a topic of an older version
             return 0
         finished_bytes = partition.finished_bytes()
         if finished_bytes <= partition.live_bytes() or not any(
-            finished_bytes > size and now - since_s >= wait_s for size, wait_s in COPY_AFTER
+            finished_bytes > min_bytes and waited_s >= min_wait_s for min_bytes, min_wait_s in COPY_AFTER
         ):
             return 0
         return partition.position
@@ -216,19 +220,19 @@ class Sweep:
         if waited_ms < STALE_MS and not self._node.is_paused(queue):
             return False
 
-        # Examine all tasks again, at intervals, if some may have ended while they waited. They may have expired, been
-        # cancelled, or been finished by the partition's previous owner. `suspects` is positive if that owner died, and
-        # `partition.end` is where the log ended when this node took over.
+        # Examine all tasks again, at intervals, if some may have ended while they waited: by expiry, by cancellation,
+        # or on the partition's previous owner. If that owner died (`suspects > 0`), it may have finished tasks that
+        # were in the log when this node took over (those below `partition.end`).
         is_inherited = subqueue.suspects > 0 and subqueue.swept_below < partition.end
         # A cancellation reaches the ledger some time after its request, so a sweep soon after it may have missed it.
-        may_be_cancelled = subqueue.swept_s < self._cancelled_s + 2 * STALE_MS / 1000
+        may_be_cancelled = subqueue.swept_s < self._cancelled_at + 2 * STALE_MS / 1000
         may_have_ended = queue.expires or is_inherited or may_be_cancelled
         if may_have_ended and since_last_sweep_s >= STALE_MS / 1000 + SWEEP_INTERVAL_S_PER_TASK * waiting:
             subqueue.swept_below = 0
             return True
 
         # For a purge, each task needs to be examined only once, so sweep only if some are still unseen.
-        may_be_purged = not self._rules.is_plain(queue.handler)
+        may_be_purged = not self._rules.is_plain(queue.handler)  # the handler or some lane has a purge
         return may_be_purged and subqueue.swept_below <= subqueue.open.max()
 
     def _visit_subqueue(
@@ -310,11 +314,12 @@ class Sweep:
 
     def _rename(self, subqueue: Subqueue, group: RecordGroup, claims: dict[int, Claim]) -> list[Copy]:
         """Return the instruction that replaces these records with copies for the handler's new name."""
-        found = self._node.rename(group.queue)
-        if found is None:
+        rename_and_lane = self._node.rename(group.queue)
+        if rename_and_lane is None:
             return []
-        rename, lane = found
-        header, values = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None)), []
+        rename, lane = rename_and_lane
+        header = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None))
+        values: list[bytes] = []
         for key, value in zip(group.keys, group.values, strict=True):
             may_have_run = _may_have_run(claims.get(decode_key(key)))
             values.append(
@@ -330,8 +335,7 @@ def _may_have_run(claim: Claim | None) -> bool:
     """Return whether an attempt may have started, given the key's latest claim."""
     if claim is None:
         return False
-    # A claim is released if its attempt never started. Even then, an earlier attempt may have run: one that failed
-    # (`after` is its number), or one that was lost (`disturbed`), unless an operator has confirmed that it had no
-    # effect (`resolved`).
+    # A released claim means that the latest attempt never started, but an earlier one may have failed (`after > 0`) or
+    # been lost (`disturbed`). A lost attempt does not count once an operator has ruled out its effect (`resolved`).
     has_lost_attempt = claim.disturbed and not claim.resolved
     return claim.state is not ClaimState.RELEASED or has_lost_attempt or claim.after > 0

@@ -1,22 +1,19 @@
 """Applies per-tenant concurrency limits on one node.
 
-An operator can limit how many tasks of a handler each tenant runs concurrently in the whole cluster. A handler and one
-of its tenants are the *subject* of such a limit. A subject's tasks are in one or more *queues*.
+An operator can limit how many tasks of a handler each tenant runs concurrently in the whole cluster. One handler and
+one tenant together are the *subject* of such a limit, whose size is called `total`. The nodes divide `total` into
+*shares* through the *ledger*, the state that Raft replicates. A node keeps a share only while it has tasks for it.
 
-The nodes divide each limit among themselves through the *ledger*, the state that Raft replicates. A node keeps a share
-only while it has tasks of the subject. Each subject has these numbers:
+For example, `total` is 10, and node A has all of it: its `Share` in the ledger has `held=10`. Node B now gets tasks
+too, and publishes its demand as `wanted=10`. A sees this, and lowers its local `limit`, the number of tasks that it may
+run concurrently, to 5. As A's tasks end, it gives up the excess by sending the ledger a `ShareRequest` with `hold=5`.
+B requests the free part, and raises its own `limit` once the ledger has granted it.
 
-- `total`: the cluster-wide limit.
-- `held`: the part of `total` that the ledger has granted to a node. It is stored in the node's `Share`.
-- `hold`: the value of `held` that this node asks for in a `ShareRequest`.
-- `wanted`: how much a node could use. It is stored in the `Share` too, so that other nodes release their excess.
-- `limit`: how many tasks this node may run concurrently. It is lowered before a share is released.
-
-The *dispatcher*, which picks the tasks to start, calls `capacity` to learn how many tasks of a queue may start, and
+The dispatcher, which picks the tasks to start, calls `capacity` to learn how many tasks of a queue may start, and
 `add_running` when tasks start or end. If none may start, it sets the queue aside until the queue appears in `woken`.
 Separately, `allot` is called regularly. It updates each `limit` from the ledger and returns the shares to request next.
 
-The ledger stores a bounded number of limits, so at most `SUBJECTS_MAX` subjects are active on a node at a time. If
+The ledger has space for a bounded number of subjects, so at most `SUBJECTS_MAX` are active on a node at a time. If
 there are more, they take *turns* at being active.
 """
 
@@ -40,7 +37,7 @@ TURN_S = 2.0
 
 
 def subject_of(queue: QueueId) -> str:
-    """Return the name under which the ledger shares out the limit of a queue's tenant."""
+    """Return the name under which the ledger knows a queue's subject."""
     return f"tenant:{queue.handler}/{queue.tenant}"
 
 
@@ -56,27 +53,32 @@ class TenantShares(NamedTuple):
         """Return the part of `requests` to send to the ledger next.
 
         A request contains only one of these groups, the first that is not empty: shares that shrink, other changes to
-        existing shares, and new shares. New shares are requested a few at a time, because the ledger refuses a
-        request as a whole.
+        existing shares, and new shares. New shares are requested a few at a time, because the ledger refuses the
+        whole request if it cannot accept one of them.
 
         `own_share` returns this node's share of a subject in the ledger, and `other_shares` those of the other nodes.
         """
 
-        def is_change(name: str, request: ShareRequest) -> bool:
+        def needs_sending(name: str, request: ShareRequest) -> bool:
             held, wanted = own_share(name)
             if request.wanted != wanted or request.hold < held:
                 return True
-            # Ask for more only if part of the limit is free. Otherwise the request would be repeated until a task ends,
+            # Ask for more only if part of the total is free. Otherwise the request would be repeated until a task ends,
             # and would keep all new subjects waiting.
             return (
                 request.hold > held
                 and held + sum(share.held for share in other_shares(name).values()) < self.totals[name]
             )
 
-        changed = [name for name, request in self.requests.items() if is_change(name, request)]
+        changed = [name for name, request in self.requests.items() if needs_sending(name, request)]
         shrinking = [name for name in changed if self.requests[name].hold < own_share(name).held]
         existing = [name for name in changed if any(own_share(name))]  # `held` or `wanted` is not 0
-        chosen = (shrinking or existing)[:REQUEST_SUBJECTS_MAX] or changed[:REQUEST_NEW_SUBJECTS_MAX]
+        if shrinking:
+            chosen = shrinking[:REQUEST_SUBJECTS_MAX]
+        elif existing:
+            chosen = existing[:REQUEST_SUBJECTS_MAX]
+        else:
+            chosen = changed[:REQUEST_NEW_SUBJECTS_MAX]
         return {name: self.requests[name] for name in chosen}
 
 
@@ -86,11 +88,11 @@ class _Subject:
 
     Attributes:
         total: The cluster-wide limit.
-        since_s: The monotonic time at which its turn started.
-        used_s: The monotonic time at which `capacity` was last called for it, or `limit` last grew.
-        limit: How many of its tasks this node may run concurrently.
+        since_s: The monotonic time at which the subject's turn started.
+        used_s: The monotonic time at which `capacity` was last called for the subject, or `limit` last grew.
+        limit: How many of the subject's tasks this node may run concurrently.
         is_blocked: Whether a queue is waiting because `limit` was reached.
-        queues: Its queues that have tasks, as an ordered set.
+        queues: The subject's queues that have tasks, as an ordered set.
     """
 
     total: int
@@ -127,7 +129,7 @@ class TenantLimits:
         name = subject_of(queue)
         subject = self._subjects.get(name)
         if subject is None and len(self._subjects) < SUBJECTS_MAX:
-            subject = self._subjects[name] = _Subject(total, now, now)
+            subject = self._subjects[name] = _Subject(total, since_s=now, used_s=now)
         # Wait for a turn if there are too many subjects, or if this one has had its turn and others are waiting.
         if subject is None or (self._awaiting_turn and now - subject.since_s > TURN_S):
             self.mark_empty(queue)  # treat the queue as empty, so that it no longer keeps the subject active
@@ -203,19 +205,21 @@ class TenantLimits:
         """
         for name, subject in list(self._subjects.items()):
             if not subject.is_blocked and now - subject.used_s > TURN_S:
-                subject.queues.clear()  # the dispatcher has not asked for them, because it has no free slots
+                # The dispatcher has no free slots, or it would have called `capacity`. A share would go unused.
+                subject.queues.clear()
             if not subject.queues and name not in self._running:
                 del self._subjects[name]
         # Give the free turns to waiting queues.
         for queue in list(self._awaiting_turn)[: SUBJECTS_MAX - len(self._subjects)]:
-            subject = self._subjects.setdefault(subject_of(queue), _Subject(self._awaiting_turn.pop(queue), now, now))
+            total = self._awaiting_turn.pop(queue)
+            subject = self._subjects.setdefault(subject_of(queue), _Subject(total, since_s=now, used_s=now))
             subject.queues[queue] = None
             self.woken[queue] = None
         # Start by requesting 0 of every share. The loop overwrites this for the subjects that are still active.
         totals = dict.fromkeys(held_subjects, 0)
         requests = dict.fromkeys(held_subjects, ShareRequest(limit=0, hold=0, wanted=0))
         for name, subject in self._subjects.items():
-            queued = subject.total if subject.queues else 0  # a subject with any queued task wants the whole limit
+            queued = subject.total if subject.queues else 0  # a subject with any queued task wants the whole total
             usage = LocalUsage(queued, self._running[name], subject.limit)
             totals[name] = subject.total
             requests[name] = plan_share(subject.total, session, own_share(name), other_shares(name), usage, rotation)

@@ -1,49 +1,25 @@
 """The state machine that takes a claimed task from its Kafka record to a completed offset.
 
-A task's *key* is its integer ID. Before the task runs, the node *claims* the key in the *ledger*, the state that Raft
-replicates. The claim gives the node's *session*, its leased membership, the right to run one attempt. When the task has
-finished, with any outcome, the node *marks* the key as executed. The normal sequence is:
+Before a task runs, the node *claims* its key (its integer ID) in the *ledger*, the state that Raft replicates. The
+claim is the right to run one attempt, and belongs to the node's session, a lease that the ledger grants. When the task
+has finished, with any outcome, the node *marks* the key as executed. A task normally takes one of these paths:
 
-    record arrives -> claim -> run -> store the result, if any -> mark -> complete
+    succeeded           claim -> run -> store the result, if any -> mark -> complete
+    will be retried     claim -> run -> store a retry record -> end the claim as failed -> complete
+    failed permanently  claim -> run -> store a dead-letter record -> mark -> complete
+    never started       claim -> release the claim -> give back
 
-Every record leaves in one of two ways, exactly once. It is *completed*, so that its offset may be committed, or it is
-*given back* to be dispatched again. Each step waits for the event that confirms the previous one. So wherever a node
-fails, either the record is delivered again, its retry is stored, or its key is marked. `TaskLife._transitions` maps
-each state and event to the next step.
+To complete a record lets its offset be committed. To give it back lets it be dispatched again. Exactly one of the two
+happens to every record. Each step waits for the event that confirms the previous one, so a crash cannot lose a task:
+its record is delivered again unless its retry is stored or its key is marked.
 
-The ledger answers a claim in one of these ways:
+`TaskLife._transitions` maps each state and event to the next step. `Steps` carries out the steps, and `RunRules`
+chooses those before and after a run. Two situations complicate the paths above:
 
-    GO        Granted. Run the task.
-    RECOVER   Granted, but an earlier attempt may have taken effect. An at-least-once task runs again, an at-most-once
-              task is dead-lettered, and an exactly-once task is checked first (see below).
-    RESOLVED  Granted, and an operator has confirmed that no earlier attempt took effect. Run the task.
-    HELD      Refused, because an open session holds the key or an operator must decide. Give the record back.
-    STALE     Refused, because the key has moved on to a later attempt. Complete the record.
-    EXECUTED  Refused, because the key is already marked. Complete the record.
-
-A *check* is a handler's function that reports whether an earlier attempt took effect. If it did, the key is marked, and
-if it did not, the task runs. If the check keeps answering "unknown", the task is *in doubt*: its record is given back
-until an operator decides.
-
-`run_rules.py` chooses the steps after an unsuccessful run. These are the main cases:
-
-    failed, will be retried   store a retry record -> end the claim as failed (`Steps.fail`) -> complete
-    failed permanently        store a dead-letter record -> mark -> complete
-    never started             release the claim -> give back
-
-Some tasks deviate from these sequences:
-
-- If the ledger reports that a task has lost its claim, the key is claimed again, and that answer decides what happens.
-  Completing the record instead would lose the task if the session that took over the key has since ended.
-- A cancelled task is marked as cancelled where it would otherwise run.
-- A task that was in flight during two node deaths is a *suspect*: it may have caused them. It waits for its turn before
-  it is claimed (`isolation.py`).
-- The first run of an at-least-once task normally needs no claim, and takes a third of the cost in `fast_path.py`. The
-  task moves here if that run fails or its partition is handed over. Until it gets a claim, its `attempt` is 0.
-
-Each key has one task here, and further records of the key (*duplicates*) wait for the first. If the key is executed,
-they all complete with it. Otherwise only the records for the same attempt do, and the next record is claimed
-separately. That record may be the task's retry, which can arrive before the ledger has answered `Steps.fail`.
+- The task may lose its claim. It is then claimed again, and the new answer decides what happens. Completing the record
+  instead would lose the task if the session that took over the key has since ended.
+- The task may arrive without a claim (`attempt` is 0). The first run of an at-least-once task normally needs none, and
+  is handled more cheaply by `fast_path.py`. The task moves here if that run fails or its partition is handed over.
 """
 
 from __future__ import annotations
@@ -145,6 +121,10 @@ class TaskLife:
         self._store.lost_below = below
 
     def state(self, key: int) -> State | None:
+        """Return the task's state, or None if the task is not in flight here.
+
+        Most tasks are *undisturbed*: nothing unusual has happened to them, so they have a state but no `ClaimedTask`.
+        """
         task = self._store.tasks.get(key)
         return self._store.undisturbed.get(key) if task is None else task.state
 
@@ -181,7 +161,10 @@ class TaskLife:
 
     @property
     def is_isolating(self) -> bool:
-        """Whether the node should dispatch nothing now, so that a suspect runs alone. Safe to read from any thread."""
+        """Whether the node should dispatch nothing now, so that a suspect runs alone. Safe to read from any thread.
+
+        A *suspect* is a task that was in flight during two node deaths, and may have caused them (`isolation.py`).
+        """
         return self._store.isolation.exclusive_until is not None
 
     def check_invariants(self) -> None:
@@ -190,15 +173,15 @@ class TaskLife:
     def handle(self, event: Event, now: float) -> list[Instruction]:
         """Apply an event, and return the instructions that follow from it.
 
-        Most tasks are *undisturbed*: they follow the normal sequence. `Batches` advances those together, and returns
-        the others, which go through the transition table one by one.
+        `Batches` advances the undisturbed tasks together, and returns the others, which go through the transition
+        table one by one.
         """
         self._store.now, self._steps.out = now, InstructionBuffer()
         match event:
             case RecordsArrived():
                 self._arrived(event)
             case ClaimAnswered():
-                self._claimed(event)
+                self._claim_batch_answered(event)
             case RunsSucceeded():
                 self._apply(RunsSucceeded, self._batches.succeeded(event.keys, event.results))
             case MarkAnswered():
@@ -253,6 +236,10 @@ class TaskLife:
     # -- records and claims
 
     def _arrived(self, event: RecordsArrived) -> None:
+        """Claim new records. A record whose key is already in flight waits until the earlier record has left.
+
+        Such a duplicate may be the task's own retry, which can arrive before the failed attempt's claim has ended.
+        """
         for record in self._batches.arrived(event.records):
             if (task := self._store.get(record.task.key)) is not None:
                 task.duplicates.append(record)
@@ -263,19 +250,32 @@ class TaskLife:
                 self._store.add(task)
                 self._steps.claim(task)
 
-    def _claimed(self, event: ClaimAnswered) -> None:
-        """Handle a batch of answers to claims."""
-        own_sessions = [each.session for each in distinct(event.answers).values() if each.kind in TAKEN]
-        self._node_events.session_opened(max(own_sessions, default=0))  # the answer may arrive before `SessionOpened`
+    def _claim_batch_answered(self, event: ClaimAnswered) -> None:
+        # A granted claim names this node's session, and may arrive before the `SessionOpened` event for that session.
+        own_sessions = [answer.session for answer in distinct(event.answers).values() if answer.kind in TAKEN]
+        self._node_events.session_opened(max(own_sessions, default=0))
         others = self._batches.claimed(event.keys, event.answers)
         self._apply(ClaimAnswered, ((key, (answer, key in event.doubted)) for key, answer in others))
 
     def _claim_answered(self, task: ClaimedTask, detail: tuple[ClaimAnswer, bool]) -> None:
-        """Act on the answer to one claim. `detail` is the answer, and whether the key is in doubt."""
-        (answer, is_doubted), store, steps = detail, self._store, self._steps
+        """Act on the answer to one claim. `detail` is the answer, and whether the key is in doubt.
+
+        GO        Granted. Run the task.
+        RECOVER   Granted, but an earlier attempt may have taken effect. An at-least-once task runs again, and an
+                  at-most-once task is dead-lettered. An exactly-once task first runs its handler's *check*, which
+                  reports whether the effect happened. If the check cannot tell, the key is *in doubt* until an
+                  operator decides.
+        RESOLVED  Granted, and an operator has confirmed that no earlier attempt took effect. Run the task.
+        HELD      Refused, because an open session holds the key or the key is in doubt.
+        STALE     Refused, because the key has moved on to a later attempt.
+        EXECUTED  Refused, because the key is already marked.
+        """
+        answer, is_doubted = detail
+        store, steps = self._store, self._steps
         match answer.kind:
             case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED:
-                task.attempt, task.session, task.unknown_answers = answer.attempt, answer.session, 0
+                task.attempt, task.session = answer.attempt, answer.session
+                task.unknown_answers = 0
                 task.claims += 1
                 task.is_recovered = answer.kind is ClaimKind.RECOVER
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
@@ -283,8 +283,10 @@ class TaskLife:
                     steps.claim_again(task)  # the claim was lost with its session, and the next claim recovers it
                 elif isinstance(task.pending, RunEnd):
                     # The task failed on the fast path, and was claimed only so that the failure can be recorded.
-                    ended, task.pending, task.state = task.pending, None, State.RUNNING
-                    self._rules.ended(task, ended)
+                    failure = task.pending
+                    task.pending = None
+                    task.state = State.RUNNING
+                    self._rules.ended(task, failure)
                 elif task.record.is_suspect and task.is_recovered and not task.lost_attempts:
                     # The suspect's previous claim ended without a node death. If this claim were released, the next
                     # owner would count that as a death, so store a retry that records the unchanged number of deaths.
@@ -320,7 +322,8 @@ class TaskLife:
 
         The task is at-least-once, so its run may continue even if the claim is refused.
         """
-        (answer, is_doubted), store = detail, self._store
+        answer, is_doubted = detail
+        store = self._store
         if not task.is_claiming:
             return
         task.is_claiming = False
@@ -369,7 +372,8 @@ class TaskLife:
     def _failed(self, task: ClaimedTask, is_own: bool) -> None:
         """Complete the record if its attempt is now recorded as failed. Otherwise claim again to learn the key's state.
 
-        `is_own` means that this session still held the claim that it asked to end.
+        `is_own` means that this session still held the claim that it asked to end. `failed_attempt` is the attempt
+        that the record is a retry of, so the record must still run unless a later attempt has failed.
         """
         if is_own and task.attempt > task.record.failed_attempt:
             self._steps.finish(task, is_final=False)
@@ -386,6 +390,7 @@ class TaskLife:
             self._steps.requeue(task)
 
     def _doubted(self, task: ClaimedTask, is_doubted: bool) -> None:
+        """Give the record back if the ledger has put the key in doubt as requested. Otherwise claim the key again."""
         if is_doubted:
             self._steps.drop(task)
         else:

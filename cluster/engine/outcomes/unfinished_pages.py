@@ -1,11 +1,13 @@
 """Selects, orders and pages the lists of unfinished tasks.
 
-Running tasks are ordered by key and delayed tasks by due time, so their cursor is the last position of a page. Waiting
-tasks are merged from the partitions by submit time, and their cursor has the next offset of each partition.
+A caller sends a `Query`, and gets one page of tasks and a cursor for the next page. There are two kinds of page:
 
-A *key* is a task's integer ID. An *envelope* is the content of a task's Kafka record; its field `after` is the number
-of the last failed attempt, or 0. A page `is_complete` unless tasks may be missing, for example because a node did not
-respond.
+- Running, delayed and retrying tasks are sorted by *position*: the pair of due time (0 for a running task) and key (the
+  task's integer ID). `FirstTasks` builds the page. Its cursor is the position of the last task, as "DUE_MS:KEY".
+- Waiting tasks are read from Kafka partitions, and `merged_page` merges them by submit time. Its cursor has the next
+  offset to read in each partition, as "PARTITION:OFFSET,PARTITION:OFFSET".
+
+A page's `is_complete` is false if tasks may be missing, for example because a node did not respond.
 """
 
 from __future__ import annotations
@@ -27,12 +29,12 @@ PAGE_TASKS_MAX = 500
 PAGE_BYTES_MAX = 4 << 20
 NAME_CHARACTERS_MAX = 1000
 CURSOR_CHARACTERS_MAX = 60_000
-NOT_DELAYED = "the task is not delayed or waiting for a retry"
+NOT_DELAYED = "the task is not delayed or waiting for a retry"  # an error of `run_now`
 _NUMBERS_BYTES = 100  # an upper bound for the numeric fields of an encoded view
 _POSITION = re.compile(r"([0-9]{1,19}):([0-9]{1,19})")
 _OFFSET = re.compile(r"([a-z.-]{0,40}[0-9]{1,9}):([0-9]{1,18})")  # a partition's name and an offset
 
-Position = tuple[int, int]  # a task's due time, or 0, and its key
+Position = tuple[int, int]  # (due_ms, key)
 
 
 class Query(NamedTuple):
@@ -52,14 +54,15 @@ class Query(NamedTuple):
             raise Refused(f"cannot list tasks in the state {state[:20]!r}: use one of {', '.join(STATES)}")
         if len(handler) > NAME_CHARACTERS_MAX:
             raise Refused(f"the handler name has {len(handler)} characters: use at most {NAME_CHARACTERS_MAX}")
-        (parse_offsets if state == WAITING else _parse_position)(cursor)
+        parse_cursor = parse_offsets if state == WAITING else _parse_position
+        parse_cursor(cursor)  # only to validate it
         return cls(state, handler, tenant_digest(tenant), with_arguments, cursor, max(1, min(limit, PAGE_TASKS_MAX)))
 
     def matches(self, handler: str, tenant: str) -> bool:
         return self.handler in ("", handler) and self.tenant in ("", tenant)
 
     def view(self, key: int, envelope: Envelope, priority: str, due_ms: int = 0) -> UnfinishedView:
-        """Describe a task that is in the requested state."""
+        """Describe a task that is in the requested state. `envelope` is the content of its Kafka record."""
         return UnfinishedView(
             key=key,
             state=self.state,
@@ -77,7 +80,7 @@ class Query(NamedTuple):
 
 def state_until_due(envelope: Envelope) -> str:
     """Return the state of a task that is not due yet: retrying if an attempt has failed, otherwise delayed."""
-    return RETRYING if envelope.after else DELAYED
+    return RETRYING if envelope.after else DELAYED  # `after` is the number of the last failed attempt, or 0
 
 
 def size_of(view: UnfinishedView) -> int:
@@ -90,31 +93,37 @@ class FirstTasks:
     """Builds one page from tasks that arrive in any order, by keeping those that come first after the query's cursor.
 
     Attributes:
-        stop: The first position that did not fit, or None.
+        stop: The lowest position that was left out, here or by a source of tasks, or None. The page ends before it.
     """
 
     def __init__(self, query: Query, bytes_max: int = PAGE_BYTES_MAX) -> None:
-        self._after, self._limit, self._bytes_max = _parse_position(query.cursor), query.limit, bytes_max
+        self._cursor_position = _parse_position(query.cursor)
+        self._limit = query.limit
+        self._bytes_max = bytes_max
         self._views: dict[Position, UnfinishedView] = {}
         self.stop: Position | None = None
 
     def add(self, views: Iterable[UnfinishedView], stop: Position | None = None) -> None:
         """Add tasks. `stop` is the first position that their source left out, if any."""
         self.stop = min(filter(None, (self.stop, stop)), default=None)
-        found = self._views | {(one.due_ms, one.key): one for one in views if (one.due_ms, one.key) > self._after}
-        self._views, bytes_left = {}, self._bytes_max
-        for position in sorted(found):
+        candidates = self._views | {
+            (view.due_ms, view.key): view for view in views if (view.due_ms, view.key) > self._cursor_position
+        }
+        # Refill the page from the lowest position. The first task is kept even if it exceeds the size limit.
+        self._views = {}
+        bytes_left = self._bytes_max
+        for position in sorted(candidates):
             if self.stop is not None and position >= self.stop:
                 return
-            bytes_left -= size_of(found[position])
+            bytes_left -= size_of(candidates[position])
             if len(self._views) == self._limit or (self._views and bytes_left < 0):
                 self.stop = position
                 return
-            self._views[position] = found[position]
+            self._views[position] = candidates[position]
 
     def page(self, *, is_complete: bool = True) -> UnfinishedPage:
         """Return the kept tasks, with the cursor of the next page, or "" if there is none."""
-        due_ms, key = max(self._views, default=self._after)
+        due_ms, key = max(self._views, default=self._cursor_position)
         cursor = "" if self.stop is None else f"{due_ms}:{key}"
         return UnfinishedPage(tasks=tuple(self._views.values()), cursor=cursor, is_complete=is_complete)
 
@@ -124,7 +133,7 @@ class PartitionRows:
     """The waiting tasks that were read from one partition.
 
     Attributes:
-        stop: Every matching task between the cursor and this offset is in `rows`.
+        stop: The offset at which reading stopped. Every matching task from the cursor up to it is in `rows`.
         has_more: Whether the partition may have matching tasks from `stop` on.
         rows: The offsets and tasks, in ascending order.
     """
@@ -136,21 +145,26 @@ class PartitionRows:
 
 def merged_page(query: Query, partitions: Mapping[str, PartitionRows], *, is_complete: bool) -> UnfinishedPage:
     """Return the oldest of the tasks that were read, and a cursor that continues after them in every partition."""
-    offsets = parse_offsets(query.cursor) | {name: each.stop for name, each in partitions.items()}
-    # Rows of name, offset and view.
-    streams = [[(name, *row) for row in each.rows] for name, each in partitions.items()]
+    next_offsets = parse_offsets(query.cursor) | {name: partition.stop for name, partition in partitions.items()}
+    streams = [[(name, offset, view) for offset, view in partition.rows] for name, partition in partitions.items()]
     views: dict[int, UnfinishedView] = {}  # by key, because a task that is being copied has two records
     bytes_left, is_full = PAGE_BYTES_MAX, False
-    for name, offset, view in heapq.merge(*streams, key=lambda row: (row[2].submitted_ms, row[2].key)):
+    for name, offset, view in heapq.merge(*streams, key=_submit_order):
         bytes_left -= size_of(view)
         is_full = is_full or len(views) == query.limit or (bool(views) and bytes_left < 0)
         if is_full:
-            offsets[name] = min(offsets[name], offset)  # the next page starts at the first task that did not fit
+            # The next page starts at the partition's first task that did not fit.
+            next_offsets[name] = min(next_offsets[name], offset)
         else:
             views[view.key] = view
-    has_more = is_full or any(each.has_more for each in partitions.values())
-    cursor = ",".join(f"{name}:{offset}" for name, offset in sorted(offsets.items())) if has_more else ""
+    has_more = is_full or any(partition.has_more for partition in partitions.values())
+    cursor = ",".join(f"{name}:{offset}" for name, offset in sorted(next_offsets.items())) if has_more else ""
     return UnfinishedPage(tasks=tuple(views.values()), cursor=cursor, is_complete=is_complete)
+
+
+def _submit_order(row: tuple[str, int, UnfinishedView]) -> tuple[int, int]:
+    _, _, view = row
+    return view.submitted_ms, view.key
 
 
 def parse_offsets(cursor: str) -> dict[str, int]:

@@ -1,23 +1,19 @@
 """The *flow thread*, the one thread that decides which tasks start on this node and follows them until they end.
 
-Everything reaches it through one inbox. Each pass through its loop, called a *turn*, handles the items in the inbox and
-starts as many tasks as there is capacity for. The items come from four sources:
+Other threads send it work through one inbox:
 
-- The *scanner* reads this node's partitions of the task topic.
-- The *delayer* reads the *delay tiers*, the topics in which delayed tasks wait, and offers the tasks that are due.
-- The *executor* runs tasks in worker processes, and reports their outcomes.
-- Other nodes send messages, because a node *lends* its queued tasks to nodes with free workers.
+- The scanner sends the records that it reads from this node's partitions of the task topic.
+- The delayer offers delayed tasks that have become due.
+- The executor, which runs tasks in worker processes, reports their outcomes.
+- Other nodes send messages, because a node lends its queued tasks to nodes with free workers.
 
-The thread connects two objects. `TaskQueues` keeps an in-memory *index* of the queued records, and decides what to
-start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` takes over each
-task that starts here, until its record is *settled*: either completed, or given back to its queue.
+Each pass through the loop, called a *turn*, handles the inbox and then starts as many tasks as there is capacity for.
+Two objects do the work, and this module passes tasks between them. `TaskQueues` knows the queued records, and decides
+which to start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` follows
+each task that starts here until its record is *settled*: either completed, or given back to its queue.
 
-The *ledger* is the state that Raft replicates. It tracks each task by its *key*, an integer ID. A
-*mark* there records a task as executed, and a *claim* keeps other nodes from starting a task. The ledger's connections
-also carry the messages between nodes.
-
-A *handler* is a task function, and a *kind* is a named subset of its tasks. Rate and concurrency limits apply to the
-whole cluster, so each node enforces a part of them, its *share*.
+The *ledger* is the state that Raft replicates, and its connections also carry the messages between nodes. A *claim* in
+the ledger keeps other nodes from starting a task, and a *mark* records the task as executed.
 """
 
 from __future__ import annotations
@@ -58,9 +54,10 @@ from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOr
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
-TICK_S, IDLE_TICK_S = 0.05, 0.25
+TICK_S = 0.05  # the longest sleep between turns while tasks are waiting or in flight
+IDLE_TICK_S = 0.25  # the longest sleep otherwise
 DRAIN_POLL_S = 0.02
-WAITERS_EXPECTED_S = 30.0  # after a caller has waited for a task, more callers are expected for this long
+WAITERS_EXPECTED_S = 30.0  # how long `has_waiters` stays true after `note_waiter`
 HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
 # The counters of `TaskQueues`, which are reported even while they are 0. "Parked" tasks are those that wait for long.
 COUNTERS = (
@@ -90,9 +87,10 @@ class FlowThread:
     """The `flow` thread. Any thread may use the public attributes and methods.
 
     Attributes:
-        is_drained: Set this to start no more tasks here. Queued tasks are still lent to other nodes.
-        waiting: How many tasks this node could start if it had the capacity, by handler and kind. This decides the
-            node's shares of cluster-wide limits and the size of its worker pools.
+        is_drained: Set this to start no more tasks here. Queued tasks are still lent to other nodes. The method `drain`
+            is unrelated, and does not set it.
+        waiting: How many tasks this node could start if it had the capacity, by handler and kind (a named subset of a
+            handler's tasks). This decides the size of its worker pools, and its share of each cluster-wide limit.
         tenants_changed: Set when this node's shares of per-tenant limits should be updated with `allot_tenants`.
     """
 
@@ -109,9 +107,10 @@ class FlowThread:
         self._context, self._scanner, self._inbox = context, scanner, inbox
         self._tasks = tasks = TasksInFlight(context, producer, inbox, history_buffer)
         cache_bytes = context.settings.cache_mb << 20
-        self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=secrets.randbits(60))
+        first_loan = secrets.randbits(60)  # requests to borrow tasks are numbered from here, uniquely per process
+        self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=first_loan)
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
-        # Writes the records that `TaskQueues` wants copied to the end of the task topic, until Kafka acknowledges them.
+        # Carries out `Copy` instructions: it appends records to the task topic, and retries until Kafka has them.
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
         # These methods of `TasksInFlight` are exposed here for other threads.
         self.retried = tasks.retried  # returns the number of retries by handler
@@ -153,11 +152,11 @@ class FlowThread:
         self._waiters_expected_until = time.monotonic() + WAITERS_EXPECTED_S
 
     def offer_due(self, records: RawRecords) -> None:
-        """Run these due tasks from a delay tier if there is capacity. Each is later completed or given back."""
+        """Run these due tasks if there is capacity. The delayer is later told to complete or give back each one."""
         self._inbox.put(records)
 
     def revoked(self, origin: RecordOrigin) -> None:
-        """Start no more tasks of this batch from `offer_due`, and claim those that are running."""
+        """Withdraw the tasks that `offer_due` offered from `origin`: start no more, and claim the running ones."""
         self._inbox.put(origin)
 
     def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares:
@@ -221,7 +220,7 @@ class FlowThread:
         # Marks may be held back to batch them, unless a caller on any node or a partition handover is waiting for them.
         has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
         tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over)
-        self._report_settled(now)
+        self._report_settled(now)  # dispatching and `tasks.turn` may have settled more records
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         self._publish(now)
 
@@ -246,7 +245,7 @@ class FlowThread:
             case list():  # outcomes from the executor
                 self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
                 tasks.router.ended(item, now)
-            case Signal():
+            case Signal():  # any other signal only wakes the thread
                 if item is Signal.STOP:
                     tasks.stopping(now)
             case PeerMessage(peer=peer, data=data):
@@ -328,16 +327,18 @@ class FlowThread:
             self._queues.tenants.has_demand_changed = False
             self.tenants_changed.set()
         if now >= self._next_publish_at:
-            self._next_publish_at, state = now + TICK_S, self._tasks.state
+            self._next_publish_at = now + TICK_S
             waiting = self._tasks.waiting()
             if self._may_start():
                 waiting += self._queues.waiting()
-            paused, handlers = state.rules.paused, self._context.executor.handlers
+            paused = self._tasks.state.rules.paused
+            handlers = self._context.executor.handlers
             self.waiting = {
                 (handler, kind): count
                 for (handler, kind), count in waiting.items()
                 if handler in handlers and handler not in paused
             }
-            self._context.executor.expect(self.waiting)
-            # Above `INDEX_BYTES_MAX`, submits are refused. If the index still doubles, the scanner stops reading too.
+            self._context.executor.expect(self.waiting)  # lets the worker pools grow to meet the demand
+            # Bound the memory for queued records: submits are refused above `INDEX_BYTES_MAX`, and this flag pauses
+            # the scanner at twice that size.
             self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX
