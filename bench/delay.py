@@ -8,8 +8,8 @@ status of two of them is queried.
 
 A delay tier is a Kafka topic in which every record waits for the same length of time. Lateness is measured for both
 values of `when_due`: a due task runs ahead of the queued tasks (`RUN`), or joins the end of the queue (`REQUEUE`).
-Figures that end in `_1e6` are measured with the million tasks waiting. Among them, `restart_fires_s` is the time
-until the restarted node has run a delayed task, and `status_s` and `status_again_s` time the two status queries.
+Figures that end in `_1e6` are measured with the million tasks waiting. Among them, `restart_fires_s_1e6` is the time
+until the restarted node has run a delayed task, and `status_s_1e6` and `status_again_s_1e6` time the status queries.
 """
 
 from __future__ import annotations

@@ -16,19 +16,21 @@ from typing import NamedTuple
 class Event(IntEnum):
     """What happened to a task."""
 
-    SHORT_STARTED = 0
+    SHORT_STARTED = 0  # a short task started, with or without a delay
     LONG_STARTED = 1
     LONG_ENDED = 2
-    RAN = 3
+    RAN = 3  # a task had its effect; used to test the delivery guarantees
 
 
 class EventRecord(NamedTuple):
-    """One event of a task.
+    """One event of a task, which happened at `at_ns` on the monotonic clock.
 
-    `number` is a long task's sequence number, the key for `RAN`, a delayed task's due time, or otherwise the submit
-    time. Times are in nanoseconds: wall-clock for a delayed task, and monotonic for all others.
+    The meaning of `number` depends on the event:
 
-    A key is the integer ID of a task. `at_ns` is when the event happened.
+    - `SHORT_STARTED`: the time at which the task was submitted, in nanoseconds. A delayed task records its due time
+      instead, and then both `number` and `at_ns` are wall-clock times.
+    - `LONG_STARTED` and `LONG_ENDED`: the task's sequence number.
+    - `RAN`: the task's key, which is its integer ID.
     """
 
     event: Event
@@ -37,7 +39,7 @@ class EventRecord(NamedTuple):
 
     @property
     def wait_s(self) -> float:
-        """The time from the submit call, or from the due time, until the handler started."""
+        """For `SHORT_STARTED`, the time from the submit call, or from the due time, until the handler started."""
         return (self.at_ns - self.number) / 1e9
 
 

@@ -1,8 +1,14 @@
 """Access control for the web UI and the HTTP API, based on the API's tokens and roles.
 
-Without tokens, everyone may read, and only a direct request to a port on loopback may change anything. Browsers send
-requests for other sites too, even with cookies, so a change must not have a foreign `Origin`. Against DNS rebinding, a
-port on loopback without tokens also requires a known name in `Host`.
+If tokens are configured, every request needs one, and the token's role determines what the request may do.
+
+Without tokens, anyone may read. Changes are allowed only if the server listens on a loopback address and the request
+did not come through a proxy.
+
+Another website can make the user's browser send requests to this server, so there are two more checks:
+
+- Cross-site request forgery: a change is refused if its `Origin` header names another site.
+- DNS rebinding: a loopback server without tokens refuses any request whose `Host` header is not one of its own names.
 """
 
 from __future__ import annotations
@@ -46,8 +52,10 @@ class Refusal:
 class PageAccess:
     """Decides who may read and who may make changes. Header names must be in lower case.
 
-    `callers` is empty if there are no tokens. `is_local` means that the port is on loopback. `proxy_host` is the host
-    name under which a reverse proxy serves the port, or "".
+    Args:
+        callers: The configured tokens, each with a name and a role. It is empty if the nodes need no tokens.
+        is_local: Whether the server listens on a loopback address.
+        proxy_host: The host name under which a reverse proxy exposes the server, or "".
     """
 
     def __init__(self, callers: Sequence[Caller], *, is_local: bool, proxy_host: str = "") -> None:
@@ -95,7 +103,7 @@ class PageAccess:
                 "start the node with --api-tokens or --web-proxy-host"
             )
             return Refusal(status=403, why=why)
-        # An nginx without further configuration adds no header, but uses HTTP/1.0.
+        # By default, nginx adds none of the proxy headers, but it can be recognized by its use of HTTP/1.0.
         is_proxied = bool(self._proxy_host) or http_version == "1.0" or any(name in headers for name in PROXY_HEADERS)
         role = Role.OPERATE if self._is_local and not is_proxied else Role.READ
         return Visitor(name=f"web page, {address}", role=role)
@@ -111,7 +119,8 @@ def _token(headers: Mapping[str, str]) -> str:
     scheme, _, token = headers.get("authorization", "").partition(" ")
     if scheme.lower() == BEARER_SCHEME:
         return token.strip()
-    # Browsers send the cookie with the longest path first, but the parser keeps the last of each name.
+    # If several cookies have this name, use the one with the longest path. Browsers send that one first, but the parser
+    # keeps the last, so the order is reversed.
     cookies = reversed(headers.get("cookie", "").split(";"))
     return cookie_parser(";".join(cookies)).get(COOKIE, "")
 

@@ -1,18 +1,16 @@
 """Encodes arguments and results as msgpack with extension types. Decoding never runs code from the data.
 
-The supported types are None, bool, int (64 bits), float, str, bytes, list, tuple (decoded as a list), dict with str or
-int keys, aware datetime, date, Decimal and UUID. `equal_value` converts a value that equals one of these, such as an
-`IntEnum` member. In return values, `nearest_value` also converts a few other types, such as a set to a list. Any other
-type raises a PayloadError that says where in the value it is.
+`encode_arguments` lists the supported types. Those that msgpack lacks (datetime, date, Decimal and UUID) become
+extension types. A value of an unsupported type is converted if possible: an `IntEnum` member becomes an int, for
+example. Otherwise a `PayloadError` says where the value is, such as `value['items'][3]`.
 
-An argument may also contain a *model*: a dataclass or pydantic instance. A model is sent as a plain map, and the worker
-rebuilds it from the handler's annotation. An argument that contained a model is called *typed*.
+An argument may contain a *model*: a dataclass or pydantic instance. The model is sent as a map, and the argument is
+marked as *typed*, so that the worker rebuilds the model from the handler's annotation.
 
-Two things travel outside the msgpack data, in an optional prefix that starts with `MARKER`: the name of each datetime's
-time zone, and the positions or names of the typed arguments. `time_zones.py` encodes this prefix. Its functions, such
-as `split_zones` and `join_zones`, are named after the zones but handle the whole prefix.
+Workers in other languages must be able to read the msgpack data, so two things are kept out of it: the list of typed
+arguments, and the name of each datetime's time zone. A payload that has either starts with a prefix:
 
-A handler whose return value cannot be encoded has still had its effect, so `encode_lost` provides a placeholder.
+    MARKER, zone names and typed arguments, msgpack data
 """
 
 from __future__ import annotations
@@ -42,15 +40,15 @@ from quorate.executor.typed_values.flattening import contains_model, flatten
 PAYLOAD_BYTES_MAX = 900_000
 DEPTH_MAX = 100
 READ_WHOLE_BYTES = 1000  # `call_shape` decodes arguments up to this size; above it, skipping values is faster
+WHY_CHARS_MAX = 500  # the maximum length of the reason in an `encode_lost` placeholder
 _EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
-WHY_CHARS_MAX = 500  # of the reason in an `encode_lost` placeholder
 _EXT_FIRST_BYTES = {0xC7, 0xC8, 0xC9, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8}  # a msgpack extension starts with one
 _ONLY_STR = frozenset({str})
-_PLAIN = frozenset({type(None), bool, float, bytes})
+_PLAIN = frozenset({type(None), bool, float, bytes})  # every value of these types can be encoded
 
 
 def _check_types(value: object, path: str, depth: int) -> None:
-    """Raises PayloadError for the first part of `value` that cannot be encoded."""
+    """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
     kind = type(value)
     if kind in _PLAIN or kind is Decimal or kind is uuid.UUID or kind is date:
         return
@@ -76,7 +74,8 @@ def _check_types(value: object, path: str, depth: int) -> None:
             if type(name) not in (str, int):
                 raise PayloadError(f"{path}: a dict key is a {type(name).__name__}; use str or int keys")
             _check_types(name, f"{path} key {name!r}", depth + 1)
-            _check_types(item, f"{path}[{name!r:.100}]", depth + 1)  # the path is copied for every value below it
+            # Shorten a long key, because the path is copied for every value below it.
+            _check_types(item, f"{path}[{name!r:.100}]", depth + 1)
     else:
         raise PayloadError(f"{path}: a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first")
 
@@ -121,7 +120,10 @@ def _encode(value: object, path: str, typed: Sequence[int | str] = ()) -> bytes:
     """Encode a value. Raises `PayloadError` if it is too large; the caller has checked its types."""
     zones: list[str] = []
     data = msgpack.packb(value, default=partial(_to_ext, zones))
-    return _check_size(join_zones(data, encode_zones(zones, typed)) if zones or typed else data, path)
+    if zones or typed:
+        prefix = encode_zones(zones, typed)
+        data = join_zones(data, prefix)
+    return _check_size(data, path)
 
 
 def _check_size(data: bytes, path: str) -> bytes:
@@ -179,7 +181,10 @@ def encode_value(value: object) -> bytes:
 
 
 def encode_lost(why: str) -> bytes:
-    """Return a placeholder for a value that cannot be encoded. Decoding it raises `ValueLost(why)`."""
+    """Return a placeholder for a return value that cannot be encoded. Decoding it raises `ValueLost(why)`.
+
+    The task needs a result all the same, because its handler has already had its effect.
+    """
     reason = why[:WHY_CHARS_MAX].encode("utf-8", "replace")
     return bytes(msgpack.packb(msgpack.ExtType(_EXT_LOST, reason)))
 
@@ -239,16 +244,17 @@ def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> by
         return _encode(call, "arguments")
     typed: list[int | str] = []
 
-    def plain(position_or_name: int | str, value: object) -> object:
+    def convert(position_or_name: int | str, value: object) -> object:
         """Convert one argument, and add it to `typed` if it contained a model."""
         if not contains_model(value):
             return equal_value(value)
         typed.append(position_or_name)
         return flatten(value)
 
-    names: Any = equal_value(dict.fromkeys(kwargs))  # a name may be a subclass of str
-    named = {name: plain(name, value) for name, value in zip(names, kwargs.values(), strict=True)}
-    call = [[plain(position, value) for position, value in enumerate(args)], named]
+    names: Any = equal_value(dict.fromkeys(kwargs))  # converts any keyword that is a subclass of str to a str
+    named = {name: convert(name, value) for name, value in zip(names, kwargs.values(), strict=True)}
+    positional = [convert(position, value) for position, value in enumerate(args)]
+    call = [positional, named]
     _check_types(call, "arguments", 0)
     return _encode(call, "arguments", typed)
 
@@ -304,7 +310,7 @@ def call_shape(arguments: bytes) -> CallShape | None:
     """Return the shape of encoded arguments, or `None` unless they are exactly one msgpack `[array, {str: value}]`."""
     if arguments == _NO_ARGUMENTS:
         return _EMPTY_SHAPE
-    arguments, _ = split_zones(arguments)
+    arguments, _prefix = split_zones(arguments)
     if len(arguments) > READ_WHOLE_BYTES:
         return _long_call_shape(arguments)
     try:

@@ -1,23 +1,16 @@
-"""A pool: a group of equivalent worker processes (*runners*), their slots, and which runner is used next.
+"""A pool of equivalent worker processes: counts their free capacity, and chooses the process for the next tasks.
 
-The runners of a pool have loaded the same *source* of handlers, such as a plugin. They also have the same `Form`: they
-run one task at a time, or many in threads or in an event loop. Each slot of a runner runs one batch of tasks. A
-`Form.PROCESS` pool has one runner per slot, plus one that is kept ready.
+Each worker process, or *runner*, has one or more *slots*, and a slot runs one batch of tasks at a time. The runners of
+a pool have loaded the same handlers (`source`) and run them in the same way (`form`): one task at a time, or many in
+threads or in an event loop.
 
-The pool keeps long tasks from delaying short ones. Tasks wait in separate *lanes*, one for each combination of short or
-long and CPU-bound or I/O-bound, and the slots are divided as follows:
+If long tasks could fill every slot, short tasks would wait behind them. The pool therefore keeps some slots, the
+*reserve*, for short tasks. With `slots` = 8 and `reserve` = 2, for example, at most 6 long tasks may start.
 
-- `slots` is the base number. Of these, `reserve` slots are kept for short tasks.
-- `spares` are extra slots. A task that started in the reserve may turn out to be long. The pool then gets one spare
-  slot in its place, so that short tasks still have a full reserve. The spares disappear as long tasks end.
-- `lent` slots belong to tasks that are waiting for other tasks, and may be used in the meantime.
-
-A task is *unknown* if its handler has not been measured yet. It may be long, so only a few such tasks, called *probes*,
-may run in the reserve. A process that gets a long task is *reniced* to a lower CPU priority.
-
-Each source has its own slots and reserve, so other sources cannot block its short tasks. Long tasks in processes
-compete for cores, so their limit applies to all sources together. Each source may always run one long task, so that
-none starves.
+A task is *unknown* if its handler has not been measured yet. It may be long, so only a few unknown tasks may start in
+the reserve. If a task in the reserve does turn out to be long, the pool gets a spare slot in its place. In the example,
+a seventh long task raises the total to 9 slots, which again leaves 2 for short tasks. The spare slot disappears when a
+long task ends.
 """
 
 from __future__ import annotations
@@ -32,9 +25,10 @@ from quorate.executor.lanes.lane_queue import LaneQueue
 from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.task import Form, Lane
 
-SPARES_MIN = 4  # a pool may have one spare slot per core, or this many if that is more, because spares are mostly idle
-LENT_MAX = 64  # each lent slot can cost a process
-SLOTS_PER_PROBE = 10  # at most one slot in ten is used to probe unknown handlers in the reserve
+# A pool may have one spare slot per core. Spare slots are mostly idle, so even a small machine allows this many.
+SPARES_MIN = 4
+LENT_MAX = 64  # the most slots that `Pool.lend` lends out, because each can cost a process
+SLOTS_PER_PROBE = 10  # the reserve may run one unknown task (a probe) for every ten slots of the pool
 MEMORY_SHARE_TO_GROW = 0.6  # above this fraction of the memory limit, no I/O processes are added
 BATCHES_PER_SLOT_MAX = 2  # a brief batch, which takes only milliseconds, may have another queued behind it
 
@@ -57,17 +51,19 @@ class Pool:
 
     Attributes:
         is_wanted: The pool is needed, so it keeps at least one runner. Otherwise it starts none.
-        is_used: The pool runs at its full size rather than with one runner, because it has had tasks recently or is
-            kept warm.
-        is_warm: Once it is wanted, the pool stays at its full size even without tasks.
+        is_used: The pool runs at its full size rather than with one runner. It is set while there are recent tasks.
+        is_warm: While `is_wanted` is set, `is_used` stays set even without tasks.
         is_leaving: The pool is only finishing its current tasks.
-        long_limit_pools: The pools that share the limit on long tasks, including this one.
+        lanes: The queued tasks, in one queue for each combination of short or long and CPU-bound or I/O-bound.
+        lent: The number of slots that other tasks may use for now; see `lend`.
+        long_limit_pools: The pools that share one limit on long tasks, including this one. All `Form.PROCESS` pools
+            do, because their long tasks compete for the same cores. Slots and the reserve are never shared.
         processes: The base number of runners. A `Form.PROCESS` pool is sized by `slots` instead.
         outside: By lane, the tasks that are waiting for this pool but have not been passed to the executor yet.
         arrivals: The rates at which short and long work arrives, from which the reserve is computed.
         failed_starts: Number of runners that exited early since one last became ready. It determines the backoff.
         start_at_s: The time before which no runner is started, because of that backoff.
-        replace_niced_at_s: The time before which no further reniced runner is replaced.
+        replace_niced_at_s: The time before which no further reniced runner (see `pick_runner`) is replaced.
         surplus_since_s: Since when the pool has had more runners than it needs, or `None`.
     """
 
@@ -90,7 +86,8 @@ class Pool:
         self.spares_max = max(SPARES_MIN, cores)
         self._pressure = pressure or Pressure()
         self.is_warm = is_warm
-        # Only the pool of a source's default form starts without tasks. `parts` lists the modules or files to load.
+        # A source has one pool per form. Only the pool of its default form is wanted from the start, and only if it is
+        # warm or the source has modules or files to load (`parts`).
         is_default_form = form is (source.form or Form.PROCESS)
         self.is_wanted = is_default_form and (is_warm or bool(source.parts))
         self.is_used = is_default_form and is_warm
@@ -114,18 +111,17 @@ class Pool:
     def inherit(self, previous: Pool) -> None:
         """Copy the size and state of the pool that this one replaces in a new version of the source."""
         self.is_warm, self.is_wanted, self.is_used = previous.is_warm, previous.is_wanted, previous.is_used
-        self.slots_per_runner, self.processes, self.slots = (
-            previous.slots_per_runner,
-            previous.processes,
-            previous.slots,
-        )
+        self.slots_per_runner = previous.slots_per_runner
+        self.processes = previous.processes
+        self.slots = previous.slots
 
     @property
     def spares(self) -> int:
-        """The current number of spare slots."""
+        """The current number of spare slots: one for each long task in the reserve, up to `spares_max`."""
         if self._pressure.is_short_of_memory:
             return 0
-        return min(max(0, self.running_long - (self.slots - self.reserve)), self.spares_max)
+        long_in_reserve = max(0, self.running_long - (self.slots - self.reserve))
+        return min(long_in_reserve, self.spares_max)
 
     @property
     def may_add_processes(self) -> bool:
@@ -147,7 +143,7 @@ class Pool:
     def may_start_long(self) -> bool:
         """Return whether the limit on long tasks allows another.
 
-        The limit is shared by `long_limit_pools`, but a pool that has no long task running may always start one.
+        The limit is shared by `long_limit_pools`. So that none of them starves, each may always run one long task.
         """
         if self.running_long == 0 or len(self.long_limit_pools) == 1:
             return self.running_long < self.long_slots
@@ -172,7 +168,8 @@ class Pool:
     def pick_runner(self, *, is_long: bool) -> RunnerLoad | None:
         """Return a ready runner with a free slot.
 
-        Long tasks prefer reniced runners and short tasks avoid them, because renicing cannot be undone.
+        A process that gets a long task is *reniced* to a lower CPU priority, which cannot be undone. Long tasks
+        therefore prefer reniced runners, and short tasks avoid them. Next, the runner with the most free slots wins.
         """
         best: RunnerLoad | None = None
         best_key = (False, 0)
@@ -220,7 +217,7 @@ class Pool:
         self._count(batch, 1)
 
     def lend(self, batch: Batch, *, waits: bool) -> bool:
-        """Lend out or reclaim the slot of a task that waits for other tasks. Return whether anything changed."""
+        """Lend out a task's slot while it `waits` for other tasks, or else reclaim it. Return True on a change."""
         if batch.is_lent == waits or (waits and self.lent >= LENT_MAX):
             return False
         self._count(batch, -1)
@@ -237,6 +234,7 @@ class Pool:
             self.running_unknown += change * batch.is_unknown
 
     def resize(self, runner: RunnerLoad, slots: int) -> None:
+        """Set a runner's number of slots, and recount how many of them are busy."""
         self.busy -= runner.busy
         runner.slots = slots
         self.busy += runner.busy

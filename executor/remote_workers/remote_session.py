@@ -1,12 +1,14 @@
 """The node's state machine for one remote worker: its open tasks, its results and its connection.
 
-A task is *open* from when it is sent until its result arrives, and only results of open tasks count. If the stream
-breaks, the worker can resume the session within `return_s` seconds without losing anything. After that it is considered
-gone, although it may still be running. Each open task then counts as a failed attempt. The worker's *lease*, its
-time-limited permission to run tasks that must not run twice, has expired by then.
+The node numbers each task that it sends. A task is *open* until its result arrives, and only results of open tasks
+count. The worker starts tasks in order of their numbers, up to `slots` at a time. The running tasks are therefore the
+oldest open ones, and the worker does not need to report starts.
 
-The worker starts tasks in order of their numbers, up to `slots` at a time. The running tasks are therefore the oldest
-open ones, and the worker does not need to report starts.
+If the connection breaks, the worker has `return_s` seconds to reconnect and resume the session without losing anything.
+After that the worker is considered gone, and each open task counts as a failed attempt.
+
+A worker that is gone may in fact still be running. Tasks that must not run twice are safe nevertheless: the worker runs
+them only under a time-limited *lease*, which has expired by then.
 """
 
 from __future__ import annotations
@@ -17,7 +19,8 @@ from itertools import islice
 
 from quorate.executor.runners.messages import ResultRow
 
-SILENCE_S = 5.0  # a worker that is silent this long counts as disconnected; five heartbeats, and shorter than a lease
+# A worker that is silent this long counts as disconnected. It is the time of five heartbeats, and shorter than a lease.
+SILENCE_S = 5.0
 # The time allowed for reconnecting. It is enough for a switch or proxy to restart; more would delay the tasks of a dead
 # machine.
 RETURN_S = 10.0
@@ -37,7 +40,7 @@ class RemoteSession:
 
     Attributes:
         return_s: How long the worker may stay disconnected.
-        received: The serial number of the last result message.
+        received: The serial number of the last result message, by which repeated messages are recognized.
         unexpected_results: The number of results for tasks that were not open: late, duplicated or never sent.
         given_up: Tasks that the node no longer waits for, and whose end the worker has not reported.
     """
@@ -50,12 +53,12 @@ class RemoteSession:
         self.given_up: set[int] = set()
         self._open: dict[int, float | None] = {}  # task number -> timeout, in the order sent
         self._since_s: dict[int, float] = {}  # task number -> when it was first seen running
-        self._last_s = now  # when the last message arrived or the stream broke
+        self._last_s = now  # when the last message arrived or, while disconnected, when the connection broke
 
-    # The node's side.
+    # Open tasks.
 
     def sent(self, first: int, timeouts_s: Sequence[float | None]) -> None:
-        """Open consecutively numbered tasks, starting at `first`, with the given timeouts."""
+        """Record that tasks were sent, one for each timeout. Their numbers are `first`, `first + 1` and so on."""
         self._open.update(enumerate(timeouts_s, first))
 
     def running(self, now: float) -> list[tuple[int, float]]:
@@ -108,9 +111,9 @@ class RemoteSession:
         self._last_s = now
 
     def ended(self, serial: int, rows: Iterable[ResultRow]) -> tuple[list[ResultRow], list[int]]:
-        """Return the results of open tasks, and the numbers of given-up tasks that have now stopped.
+        """Handle a message that reports ended tasks, one per row. Ignore it if its `serial` was already received.
 
-        A message whose serial number has already been received is ignored.
+        Return the rows of the tasks that were open, and the numbers of the given-up tasks that have now stopped.
         """
         results: list[ResultRow] = []
         stopped: list[int] = []
@@ -128,10 +131,10 @@ class RemoteSession:
                 self.unexpected_results += 1
         return results, stopped
 
-    # Streams.
+    # The connection.
 
     def disconnected(self, now: float) -> None:
-        """Record that the stream has ended."""
+        """Record that the connection has ended."""
         if self.state is SessionState.CONNECTED:
             self.state, self._last_s = SessionState.DISCONNECTED, now
 
@@ -158,5 +161,5 @@ class RemoteSession:
         return self.state
 
     def end(self) -> None:
-        """Stop waiting for the worker."""
+        """End the session without waiting for the worker to reconnect."""
         self.state = SessionState.GONE

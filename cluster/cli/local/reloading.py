@@ -26,17 +26,19 @@ LIVE = (SourceState.READY, SourceState.ON_TRIAL)  # on trial: receives tasks, bu
 def reload_everywhere(client: Client, source: str, timeout_s: float | None) -> list[HandlersView]:
     """Reload one source, or all if `source` is empty, and return the views of the nodes that reloaded.
 
-    Members that `client` has no address for are reached at their advertised addresses. Unless `timeout_s` is None, the
-    call returns when every node has loaded or rejected the code. Raises `Refused` or `Unavailable`.
+    `client` may have the addresses of only some nodes, so a second client is opened for the others. Unless `timeout_s`
+    is None, the call returns when every node has loaded or rejected the code. Raises `Refused` or `Unavailable`.
     """
     with ExitStack() as stack:
-        clients, other_members = [client], _other_members(client)
-        if others := ",".join(filter(None, other_members.values())):
-            clients.append(stack.enter_context(Client(others)))
+        clients = [client]
+        other_nodes = _other_nodes(client)
+        if other_addresses := ",".join(filter(None, other_nodes.values())):
+            clients.append(stack.enter_context(Client(other_addresses)))
         before = _views(clients)
         affected = {name for name, view in before.items() if _affected_sources(view, source)}
-        silent = other_members.keys() - before.keys()  # running, but unknown whether they have the source
-        expected = affected | silent
+        # A running node that did not report its sources may have this one, so it is expected to reload too.
+        unreported = other_nodes.keys() - before.keys()
+        expected = affected | unreported
         views = _start_reload(clients, source)
         if missed := sorted(expected - views.keys()):
             raise Unavailable(
@@ -81,17 +83,19 @@ def summary(views: Sequence[HandlersView], source: str) -> str:
     return "; ".join(parts)
 
 
-def _other_members(client: Client) -> dict[str, str]:
-    """Return the API addresses of the running members that `client` does not reach, by name."""
+def _other_nodes(client: Client) -> dict[str, str]:
+    """Return the API address, by name, of each running node that `client` does not reach. Warn about down nodes."""
     views = client.nodes()
     if not views:
         raise Unavailable(NO_NODE)
-    reached = {view.peer for view in views}  # the `peer` field is the address that nodes use to reach each other
-    peers = [peer for view in views for peer in view.peers if peer.peer not in reached]
-    running = {peer.peer: peer for peer in peers if peer.connected}
-    for name in sorted({peer.name or peer.peer for peer in peers if peer.peer not in running}):
+    # Each view lists the cluster's nodes in `peers`. A node is identified by `peer`, its address for other nodes.
+    reached = {view.peer for view in views}
+    unreached = [node for view in views for node in view.peers if node.peer not in reached]
+    running = {node.peer: node for node in unreached if node.connected}
+    down = {node.name or node.peer for node in unreached if node.peer not in running}
+    for name in sorted(down):
         echo(f"{name} is down or cut off, and is not reloaded; a node loads the current code when it starts", err=True)
-    return {peer.name or peer.peer: peer.api for peer in running.values()}
+    return {node.name or node.peer: node.api for node in running.values()}
 
 
 def _start_reload(clients: Sequence[Client], source: str) -> dict[str, HandlersView]:
@@ -101,7 +105,7 @@ def _start_reload(clients: Sequence[Client], source: str) -> dict[str, HandlersV
     for client in clients:
         try:
             views |= {view.node: view for view in client.reload_handlers(source)}
-        except Refused as refusal:  # the other client's nodes may have the source
+        except Refused as refusal:  # not an error yet: the nodes of another client may have the source
             refusals.append(refusal)
     if not views:
         raise refusals[0] if refusals else Unavailable(NO_NODE)
@@ -120,7 +124,7 @@ def _loading(views: dict[str, HandlersView], source: str) -> list[str]:
 
 
 def _affected_sources(view: HandlersView, source: str) -> list[SourceView]:
-    """Return the sources of a node that a reload applies to."""
+    """Return the sources of a node that a reload applies to. A "refused" source is a plugin that was not loaded."""
     return [
         loaded
         for loaded in view.sources
