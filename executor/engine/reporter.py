@@ -1,8 +1,8 @@
-"""Reports what happened in each turn of the executor's main loop to the program that uses the executor.
+"""Reports the results of each iteration of the executor's main loop to the program that uses the executor.
 
-The new capacity is first published through the *intake*, the inbox that other threads use to offer tasks, so that a
-callback that offers more tasks already sees it. It has two parts: `rooms`, the number of tasks that each queue still
-wants, and a snapshot of the scheduler. A *label* classifies a handler as short or long, and CPU-bound or I/O-bound.
+A report has two steps. First, it publishes the executor's free capacity to the *intake*, the inbox through which other
+threads offer tasks. Then it calls the program's callbacks. In this order, a callback that offers more tasks already
+sees the capacity that the finished tasks have freed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 
 class Reporter:
-    """Passes on capacity, outcomes, label changes and progress. Used only by the thread of the main loop.
+    """Publishes the capacity and calls the callbacks. Used only by the thread of the main loop.
 
     Attributes:
         accepted: Number of tasks that the main loop has taken from the intake since the last report.
@@ -40,27 +40,30 @@ class Reporter:
         self._snapshot = Snapshot()
 
     def report(self, *, is_last: bool = False) -> None:
-        """Publish the state and call the callbacks. After the `is_last` report, the executor has no capacity."""
-        rooms = {} if is_last else self._scheduler.rooms()
-        earlier = self._snapshot
+        """Make one report. `is_last` marks the executor's final report, which publishes a capacity of zero."""
+        wanted_by_lane = {} if is_last else self._scheduler.rooms()  # how many more tasks each lane (queue) wants
+        previous_snapshot = self._snapshot
         self._snapshot = Snapshot() if is_last else self._scheduler.snapshot()
         accepted, self.accepted = self.accepted, 0
-        outcomes, done = self._outcomes.take()  # `done` has only the IDs of tasks that succeeded without a result
-        self._intake.publish(rooms, accepted=accepted, ended=len(outcomes) + len(done), snapshot=self._snapshot)
+        # A task that succeeded without a result may be reported by its ID alone, instead of by a full outcome.
+        outcomes, done_ids = self._outcomes.take()
+        ended = len(outcomes) + len(done_ids)
+        self._intake.publish(wanted_by_lane, accepted=accepted, ended=ended, snapshot=self._snapshot)
+
         progress, self._dispatch.progress = self._dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []
         callbacks = self._callbacks
         if run_times:
             call_back(callbacks.run_times, run_times)
-        if done:
-            call_back(callbacks.done, done)
+        if done_ids:
+            call_back(callbacks.done, done_ids)
         if outcomes:
             call_back(callbacks.outcomes, outcomes)
-        if labels := self._scheduler.label_changes():
+        if labels := self._scheduler.label_changes():  # handlers that were reclassified, such as from short to long
             call_back(callbacks.labels, labels)
         if progress:
             call_back(callbacks.progress, progress)
-        if callbacks.capacity is not None and not is_last and self._snapshot.may_have_more_room_than(earlier):
+        if callbacks.capacity is not None and not is_last and self._snapshot.may_have_more_room_than(previous_snapshot):
             try:
                 callbacks.capacity()
             except Exception:

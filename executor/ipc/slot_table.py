@@ -1,27 +1,26 @@
-"""Shared memory that holds a runner's running tasks and the node's current lease.
+"""A table in memory that a node shares with one worker process. It stays readable if either one dies or is suspended.
 
-The runner is a worker process. The table survives its death, so the node can tell which task was running and count the
-failed attempt against it. A task that the node has claimed, so that no other node runs it, may run only under the
-node's *lease*: a numbered permission that expires unless the node renews it. The lease stays readable while the node is
-suspended, so the runner knows when to stop.
+The rows tell the node which tasks are running, so that after a crash it can count a failed attempt against them. The
+worker writes one row per running task, with the task's number, start time and lease. The node numbers tasks in the
+order in which it sends them. A worker that runs one task at a time uses only row 0.
 
-There is one row per *slot*, the capacity to run one task. It holds the task's number (the node numbers tasks in the
-order in which it sends them), start time and lease. A process that runs one task at a time uses only row 0, and a call
-of a batch handler uses a row for each task. The runner writes the rows, and the node reads them. In the header, the
-runner writes the last number that it started, and the node writes the lease and its expiry. Each cell is 8 aligned
-bytes and is written atomically.
+The header tells the worker when to stop. Tasks that the node has reserved for itself may run only under its *lease*, a
+numbered permission that expires unless the node renews it. The node writes the current lease and its expiry to the
+header, so the worker sees the lease expire even while the node is suspended.
 
-The order of writes matters. The start time is written before the number, so a reader may see an old number with a newer
-start, but never overestimates a run time. To change the lease, the node clears the expiry, writes the new lease, and
-then writes the new expiry. A reader checks the lease before and after reading the expiry. A new lease's expiry is
-therefore never applied to the old lease.
+There is no lock. Each cell is 8 aligned bytes and is written atomically, and the order of writes does the rest:
+
+- In a row, the start time is written before the number. A reader may see an old number with a newer start time, but
+  never overestimates a run time.
+- To change the lease, the node clears the expiry, writes the new lease, and then writes the new expiry. A reader checks
+  the lease before and after reading the expiry, so it never applies the new expiry to the old lease.
 """
 
 from __future__ import annotations
 
 import mmap
 
-SLOTS_MAX = 1024
+SLOTS_MAX = 1024  # the number of rows
 # A lease is treated as expired this much earlier, which leaves time to kill a process that still uses it.
 LEASE_MARGIN_S = 1.0
 _HEADER_BYTES = 64
@@ -32,12 +31,13 @@ _NO_LEASES = bytes(_COLUMN_BYTES)
 
 
 class SlotTable:
-    """A view of the shared table.
+    """A view of the shared table. Each attribute is a column, indexed by row.
 
     Attributes:
-        numbers: The task number in each slot, or 0 if the slot is unused or its task has ended.
-        starts: The monotonic start time in each slot, or 0.0 if its task has ended.
-        leases: The lease under which code runs in each slot, even in a thread that could not be stopped, or 0.
+        numbers: The task's number, or 0 if the row is unused or its task has ended.
+        starts: The task's monotonic start time, or 0.0 if it has ended.
+        leases: The lease under which the task runs, or 0. It stays set until the task's code has really ended, even if
+            the task was already reported as failed because its thread could not be stopped.
     """
 
     def __init__(self, memory: mmap.mmap) -> None:
@@ -45,8 +45,9 @@ class SlotTable:
         view = memoryview(memory)
         # Two views of the same header cells: as integers, and as floats for the expiry.
         self._header = view[:_HEADER_BYTES].cast("Q")
-        self._times = view[:_HEADER_BYTES].cast("d")
-        starts_at, leases_at = _HEADER_BYTES + _COLUMN_BYTES, _HEADER_BYTES + 2 * _COLUMN_BYTES
+        self._header_floats = view[:_HEADER_BYTES].cast("d")
+        starts_at = _HEADER_BYTES + _COLUMN_BYTES
+        leases_at = _HEADER_BYTES + 2 * _COLUMN_BYTES
         self.numbers = view[_HEADER_BYTES:starts_at].cast("Q")
         self.starts = view[starts_at:leases_at].cast("d")
         self.leases = view[leases_at:TABLE_BYTES].cast("Q")
@@ -54,7 +55,7 @@ class SlotTable:
 
     @property
     def last_started(self) -> int:
-        """The highest task number that has started. A single-slot process need not set it, because row 0 has it."""
+        """The highest task number that has started. The worker sets it, which is optional if it uses only row 0."""
         return max(self._header[_LAST_STARTED], self.numbers[0])
 
     @last_started.setter
@@ -71,15 +72,15 @@ class SlotTable:
     def hold(self, lease: int, until_s: float) -> None:
         """Set the current lease and its monotonic expiry time. Called by the node."""
         if self._header[_LEASE] != lease:
-            self._times[_EXPIRY] = 0.0
+            self._header_floats[_EXPIRY] = 0.0
             self._header[_LEASE] = lease
-        self._times[_EXPIRY] = until_s
+        self._header_floats[_EXPIRY] = until_s
 
     def holds(self, lease: int, now: float) -> bool:
-        """Return whether tasks with this lease may run."""
+        """Return whether `lease` is the current lease and has not expired, so that its tasks may run."""
         if self._header[_LEASE] != lease:
             return False
-        until_s = self._times[_EXPIRY]
+        until_s = self._header_floats[_EXPIRY]
         return self._header[_LEASE] == lease and now < until_s - LEASE_MARGIN_S
 
     def has_expired_lease(self, now: float) -> bool:
@@ -94,11 +95,11 @@ class SlotTable:
         return bool(self._header[_LEASE_KILL])
 
     def record_lease_kill(self) -> None:
-        """Set before the process is ended because a task outlived its lease."""
+        """Record that a task outlived its lease. Call this before ending the process for that reason."""
         self._header[_LEASE_KILL] = 1
 
     def close(self) -> None:
         """Unmap the table. It cannot be read afterward."""
-        for view in (self._header, self._times, self.numbers, self.starts, self.leases):
+        for view in (self._header, self._header_floats, self.numbers, self.starts, self.leases):
             view.release()
         self._memory.close()

@@ -1,19 +1,15 @@
 """Chooses the next batch of tasks for each free worker slot, and issues the `Send` instructions.
 
-Tasks run in a *pool* of equivalent workers (*runners*). They wait in the pool's four *lanes*: CPU-bound or I/O-bound,
-and short or long. A free slot is given out by these rules:
+A *pool* is a group of equivalent workers, which the code calls runners. Its tasks wait in four *lanes*: CPU-bound or
+I/O-bound, and short or long. A free slot goes to a short task first. However, a long task goes first if none is
+running, so that long tasks cannot starve. Some slots are reserved for short tasks, and long tasks never get those.
 
-- Short tasks go first. However, a long task goes first if none is running, so that long tasks cannot starve.
-- Long tasks may not use the *reserve*, the slots that are kept for short tasks.
-- *Unknown* tasks, whose handler has not been measured yet, get slots as if they were long. A few of them may also run
-  in the reserve, and are then called *probes*.
+Within a lane, each handler has its own queues. For fairness, a handler is charged for the run time that it uses, and
+the queues are ordered by priority level, then by charged time, and then by age. A `QueueKey` is a queue's sort key in
+this order, and `key[QUEUE]` is the queue itself.
 
-Tasks are *brief* if several fit into a batch of about 2 ms. When no slot is free, one batch of brief tasks is sent
-ahead, so that the runner need not wait for its next batch. Nothing is sent behind a batch that is not brief.
-
-Each lane keeps its handlers' queues in a heap. A `QueueKey` is an entry of that heap, and `key[QUEUE]` is its queue.
-For fairness, each handler is *charged* for the run time that it uses. Keys sort by priority level, then by the charged
-time, and then by age.
+Tasks are *brief* if several of them fit into a batch of about 2 ms. When no slot is free, a batch of brief tasks is
+*sent ahead*: it waits in the runner behind another such batch, so that the runner is not idle between the two.
 """
 
 from __future__ import annotations
@@ -50,7 +46,7 @@ class Sender:
     def fill(self, pool: Pool, now: float) -> None:
         """Send batches until the pool has no capacity or no eligible task."""
         while True:
-            if pool.free > 0 and pool.has_free_slot():
+            if pool.free > 0 and pool.has_free_slot():  # the pool is below its limit, and a ready runner has a slot
                 key = self._next(pool, now)
                 if key is None:
                     return
@@ -63,7 +59,7 @@ class Sender:
                     self._out.append(Renice(runner=runner.number))
                 self._send(pool, runner, key[QUEUE], pool.free, now)
             else:
-                # No slot is free, so try to queue a brief batch behind a running one.
+                # No slot is free, so try to send a brief batch ahead.
                 runner = pool.pick_runner_to_send_ahead()
                 if runner is None or (self.uses_admission and self._needs_free_slot(pool, now)):
                     return
@@ -73,14 +69,14 @@ class Sender:
                 self._send(pool, runner, key[QUEUE], pool.slots, now)
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
-        """Return the queue that gets the pool's next free slot."""
+        """Return the key of the queue that gets the pool's next free slot."""
         long = self._best_long(pool, now) if pool.may_start_long() else None
         if long is not None and (pool.running_long == 0 or self.uses_admission):
             return long
         return self._best_short(pool, now) or long
 
     def _needs_free_slot(self, pool: Pool, now: float) -> bool:
-        """Return whether the next task is long or unknown, and so can start only in a free slot.
+        """Return whether the next task is long or not measured yet, and so can start only in a free slot.
 
         Sending brief batches ahead would then keep every slot busy, and starve that task.
         """
@@ -88,6 +84,7 @@ class Sender:
         return key is not None and (key[QUEUE].lane.is_long or key[QUEUE].is_unknown)
 
     def _best_long(self, pool: Pool, now: float) -> QueueKey | None:
+        """Return the key of the next queue in the long lanes, skipping lanes that are paused or at their limit."""
         best: QueueKey | None = None
         for lane in pool.long_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
@@ -95,7 +92,12 @@ class Sender:
         return best
 
     def _best_short(self, pool: Pool, now: float) -> QueueKey | None:
-        """Return the next queue in the short lanes. Unknown queues compete only while they may have a slot."""
+        """Return the key of the next queue in the short lanes.
+
+        These lanes also hold *unknown* tasks, whose handler has not been measured yet. Such a task may turn out to be
+        long, so it needs a slot that a long task could use. Failing that, a few may run in the slots that are reserved
+        for short tasks, as *probes*.
+        """
         best: QueueKey | None = None
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
@@ -112,7 +114,7 @@ class Sender:
         return best
 
     def _next_brief(self, pool: Pool, now: float) -> QueueKey | None:
-        """Return the next queue of short tasks if its tasks are brief enough to be batched."""
+        """Return the key of the next queue of measured short tasks, or `None` unless its tasks are brief."""
         best: QueueKey | None = None
         for lane in pool.short_lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
@@ -134,13 +136,14 @@ class Sender:
             tasks_max = self._labels.batch_tasks(queue.handler, queue.kind)
         is_brief = tasks_max > 1
         if is_brief:
-            share = -(-queue.queued // slots)  # an equal share for each slot, rounded up
+            tasks_per_slot = -(-queue.queued // slots)  # rounded up
             tasks_min = int(BATCH_WORK_MIN_S / mean_s) if mean_s else 1
-            tasks_max = min(tasks_max, max(share, tasks_min, 1))
+            tasks_max = min(tasks_max, max(tasks_per_slot, tasks_min, 1))
             if pool.form is not Form.PROCESS:
-                # Here each task counts against the concurrency limits. In a `PROCESS` runner, a batch counts once.
-                free = min(usage.free(queue), self._backlog.lane_free(queue.lane))
-                tasks_max = max(1, min(tasks_max, free))
+                # Threads and event loops count each task against the concurrency limits of its handler and lane.
+                # A `PROCESS` runner counts a whole batch as one.
+                allowed_by_limits = min(usage.free(queue), self._backlog.lane_free(queue.lane))
+                tasks_max = max(1, min(tasks_max, allowed_by_limits))
         if usage.rate is not None:  # each task needs a token of the rate limit
             tasks_max = max(1, min(tasks_max, int(usage.tokens)))
 
@@ -172,7 +175,10 @@ class Sender:
     # Finished tasks.
 
     def ended(self, pool: Pool, runner: RunnerLoad, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
-        """Record that `tasks` tasks of a batch have ended. The batch's last task frees its slot."""
+        """Record that some tasks of a batch have ended.
+
+        `tasks` is their count. `is_over` means that the batch has no tasks left, which frees its slot.
+        """
         if is_over:
             pool.vacate(runner, batch)
             # Correct the estimate that was charged when the batch was sent.

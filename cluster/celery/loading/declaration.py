@@ -1,8 +1,12 @@
 """Turns a function into a Celery task, and the task into a Quorate handler.
 
-A handler is the function that a Quorate worker calls for a task, registered with options such as its guarantee and time
-limit. It is declared again whenever a setting that affects it changes, because most applications load their settings
-late.
+`task_class` builds a `Task` subclass around the function, and `initialize` sets up the task object as an instance of
+that class. `declare` then registers the task's *handler*: the function that a Quorate worker calls to run the task,
+with options such as a time limit.
+
+Most applications finish their configuration after they define their tasks, so these steps can be repeated. Replacing
+`app.Task` repeats all three for the tasks that have no `base` of their own. Changing a setting that affects the
+handler's options repeats `declare`.
 """
 
 from __future__ import annotations
@@ -51,9 +55,12 @@ def task_class(
 
 
 def initialize(task: Task, task_type: type[Task], function: Callable[..., Any]) -> None:
-    """Make `task` a new instance of `task_type`, in place, because modules may already refer to it."""
+    """Set the class of `task` to `task_type`, and run that class's `__init__` on it.
+
+    The object is changed instead of replaced, because other modules may already have imported it.
+    """
     task.__class__ = task_type
-    vars(task).pop("run", None)  # a wrapper that the previous class installed
+    vars(task).pop("run", None)  # if the previous class wrapped `run`, its wrapper would hide the new `run`
     vars(task).update(
         __wrapped__=function,
         __name__=function.__name__,
@@ -65,7 +72,7 @@ def initialize(task: Task, task_type: type[Task], function: Callable[..., Any]) 
 
 
 def declare(task: Task, find: Callable[[], Task]) -> None:
-    """Declare the handler of `task`. `find` returns the task that the application has under this name at run time."""
+    """Register the handler of `task`, or update it. On every run, the handler calls `find` to look up the task."""
     # `conf.known` reads a setting without loading the configuration, which may not be importable yet.
     options = handler_options(task, task.app.conf.known)
     for warning in options.warnings:
@@ -76,7 +83,7 @@ def declare(task: Task, find: Callable[[], Task]) -> None:
 
 
 def _handler_function(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:
-    """Return the function that a worker calls. `context` is positional-only, as a task may use that name too."""
+    """Return the handler. Its `context` is positional-only, so that a task can have a keyword argument of that name."""
 
     def entry(context: Context, /, *args: Any, **kwargs: Any) -> Any:
         return WorkerRun(find(), context, args, kwargs).run()
@@ -85,5 +92,7 @@ def _handler_function(task: Task, find: Callable[[], Task]) -> Callable[..., Any
         return await WorkerRun(find(), context, args, kwargs).run_awaited()
 
     function: Callable[..., Any] = awaited_entry if inspect.iscoroutinefunction(task.run) else entry
-    function.__module__, function.__qualname__ = "quorate.celery", task.name  # stays the same when declared again
+    # `handler` lets a function replace a registered one only if both have the same module and qualified name.
+    function.__module__ = "quorate.celery"
+    function.__qualname__ = task.name
     return function
