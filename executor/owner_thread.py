@@ -1,19 +1,18 @@
 """The executor's main loop. It runs on the *owner thread*, which owns all of the executor's mutable state.
 
-The loop passes events to the scheduler and carries out its instructions on the runners (the worker processes).
+The scheduler decides which task runs where, and this loop connects it to the worker processes (*runners*). Each
+iteration of the loop, called a *turn*, does the following:
 
-A *turn* is one iteration of the loop. It reads messages from runners, accepts tasks and commands, carries out
-instructions and reports outcomes. Periodic work is done in a *tick*, which is part of a turn only when it is due. Other
-threads pass in tasks and commands through the *intake*, a thread-safe queue.
+1. Wait until a runner or another thread has sent something, or a timer is due.
+2. Handle the runners' messages and exits. A runner that sends an invalid message is killed.
+3. Accept the tasks and commands that other threads have put into the `Intake`, a thread-safe queue.
+4. Do the periodic work (`_tick`), if it is due.
+5. Carry out the scheduler's instructions, such as starting a runner or sending it tasks.
+6. Report the outcomes of finished tasks through the caller's callbacks.
 
-The thread blocks only in the selector and, at shutdown, while killed runners exit. A runner that sends an invalid
-message is killed. An internal error is logged and stops the executor, and every task still gets an outcome.
-
-A *source* is the handler code that a runner loads, such as a set of modules or a jar. A *draining* runner finishes its
-tasks, runs the user's *stop hooks* and exits. A task that ends as RETURNED never started, so the caller may run it
-elsewhere.
-
-`runner.number` is a runner's ID. Any other `number` identifies a task while it is in a runner.
+The thread blocks only in step 1 and, at shutdown, while killed runners exit. An internal error is logged and stops the
+executor, but every task still gets an outcome. A task that never started ends as `Status.RETURNED`, which tells the
+caller that it may run the task elsewhere.
 """
 
 from __future__ import annotations
@@ -55,15 +54,17 @@ TICK_S = 0.05  # the interval between ticks
 IDLE_TICK_S = 0.5  # the interval while no task is queued or running
 ENDING_TICK_S = 0.01  # the longest sleep while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use and CPU pressure
-DRAIN_S = 10.0  # a draining runner without tasks is killed this long after its drain started
-# The time that stop hooks get after the shutdown grace period. A draining runner also gets this long after its last
-# task, even if `DRAIN_S` has passed.
-HOOKS_S = 2.0
+# A runner that is told to drain finishes its tasks, runs the user's stop hooks and exits. If the hooks hang, it is
+# killed, but no sooner than `DRAIN_S` after the drain started and `HOOKS_S` after its last task.
+DRAIN_S = 10.0
+HOOKS_S = 2.0  # at shutdown, stop hooks also get this long after the grace period
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
 
 
 class OwnerThread:
     """The executor's thread and the components that it owns. Other threads reach them only through the intake.
+
+    Each of the `sources` is handler code that a runner can load, such as a set of modules or a jar.
 
     Attributes:
         is_up: Set once every source has either loaded or failed to load.
@@ -133,7 +134,7 @@ class OwnerThread:
             finally:
                 self._intake.close()
                 self.supervisor.close()
-                self._intake.release()
+                self._intake.release()  # closes its eventfd, which the supervisor's selector was using
                 self.is_up.set()
 
     def _turn(self) -> None:
@@ -157,7 +158,7 @@ class OwnerThread:
             self._dispatch_all(now)
         # Let the sources and the scheduler react to these events, and send the result to the runners.
         self.sources.turn(now)
-        self.scheduler.tick(now)
+        self.scheduler.tick(now)  # keeps its own timers, so it is called on every turn
         for instruction in self.scheduler.instructions(now):
             self._carry_out(instruction, now)
         supervisor.write()
@@ -236,24 +237,25 @@ class OwnerThread:
                 scheduler.inspect_running(runner.number, runner.running(), now)
             if runner.drain_started_at_s is None:
                 continue
-            unfinished_tasks = scheduler.numbers(runner.number)
+            unfinished_tasks = scheduler.numbers(runner.number)  # the IDs of the tasks that this runner holds
             if unfinished_tasks:
                 runner.last_busy_at_s = now
             elif now > max(runner.drain_started_at_s + DRAIN_S, runner.last_busy_at_s + HOOKS_S):  # its stop hooks hang
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
-        # A caller that asks for capacity reports keeps the backlog itself, so return the tasks that cannot start soon.
+        # A caller that sets `on_capacity` offers only as many tasks as can start, and queues the rest itself. Give it
+        # back the tasks that cannot start soon after all.
         if self._callbacks.capacity is not None:
             for task in scheduler.view.take_surplus(now, self._table.checks):
                 self._outcomes.end(task, Status.RETURNED)
-        for runner_number, number in self._outcomes.overdue(now):
+        for runner_number, task_number in self._outcomes.overdue(now):
             why = "the task did not stop after its cancellation"
-            reason = KillReason(number=number, status=Status.CANCELLED, why=why)
+            reason = KillReason(number=task_number, status=Status.CANCELLED, why=why)
             supervisor.runners[runner_number].kill(reason)
         if now >= self._next_gauges_s:
             self._next_gauges_s = now + (IDLE_GAUGES_S if scheduler.is_idle else GAUGES_S)
-            share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
-            scheduler.update_pressure(share, self._gauges.cpu_pressure(), now)
+            memory_share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
+            scheduler.update_pressure(memory_share, self._gauges.cpu_pressure(), now)
 
     # The scheduler's instructions.
 
@@ -306,14 +308,14 @@ class OwnerThread:
 
     def _handle_exit(self, runner: Runner, now: float) -> None:
         """End or requeue the tasks of a runner that has exited. All its messages must have been dispatched."""
-        numbers = self.scheduler.numbers(runner.number)
-        statuses = runner.final_statuses(numbers)
+        task_numbers = self.scheduler.numbers(runner.number)
+        statuses = runner.final_statuses(task_numbers)
         name, how = runner.name, runner.how_it_ended
         self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)
         any_started = any(status is not Status.RETURNED for _, status in statuses)
         # The scheduler backs off before it replaces a runner that exited early. An exit is early if the runner never
         # became ready, or if it was not draining and had tasks, but started none of them.
-        died_before_tasks = bool(numbers) and not any_started and runner.drain_started_at_s is None
+        died_before_tasks = bool(task_numbers) and not any_started and runner.drain_started_at_s is None
         is_early = not runner.is_ready or died_before_tasks
         why = runner.refusal or f"{name} ended ({how})"  # `refusal` is the error that the runner itself reported
         runner.close()
@@ -323,10 +325,10 @@ class OwnerThread:
         if runner.is_ready:
             log.warning("runner %d: %s", runner.number, why if runner.killed is None else runner.killed.why)
         else:
-            killed = "" if runner.killed is None else f": {runner.killed.why}"
-            early = f"a worker ended before it was ready ({how}){killed}"
-            self._start_failed(runner.source, runner.refusal or early)
-            log.warning("runner %d failed to start: %s%s", runner.number, why, killed)
+            kill_detail = "" if runner.killed is None else f": {runner.killed.why}"
+            default_reason = f"a worker ended before it was ready ({how}){kill_detail}"
+            self._start_failed(runner.source, runner.refusal or default_reason)
+            log.warning("runner %d failed to start: %s%s", runner.number, why, kill_detail)
 
     # Shutdown.
 

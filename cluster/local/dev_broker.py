@@ -326,7 +326,7 @@ class DevBroker:
             if child is not None:
                 child.wait(timeout_s)
             elif process is not None and await_exits([process], timeout_s):
-                return  # it is still running
+                return  # `await_exits` returns the processes that are still running
         except (psutil.NoSuchProcess, subprocess.TimeoutExpired):
             return
         self._process = self._child = None

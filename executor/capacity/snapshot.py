@@ -1,13 +1,11 @@
-"""The scheduler state from which `Capacity` (`admission.py`) is computed, and the unit in which it counts work.
+"""An immutable copy of the scheduler's state, from which any thread can work out how many more tasks could start.
 
-`Capacity` says how many more tasks the executor could start. Tasks run in *runners* (worker processes), which are
-grouped into *pools*. A pool has a number of *slots*, each of which runs one task at a time, and keeps some of them, its
-*reserve*, for short tasks. A handler (task function) is *unknown* until enough of its runs have been measured. A *lane*
-is a class of tasks: short or long, CPU-bound or I/O-bound.
+The scheduler produces a `Snapshot`, and `Capacity` (`admission.py`) does the calculation. Both count work in *slots*: a
+slot runs one task at a time, and a *pool* is a group of worker processes that provides a number of slots.
 
-Work is counted as *load*, the fraction of a slot that a task uses up. A long task uses a whole slot. Short tasks can
-share one: while one of them runs, up to `HORIZON_S` (25 ms) of work may wait behind it. For example, a slot has
-capacity for six tasks of 5 ms, so each has a load of about a sixth of a slot.
+A task's *load* is the fraction of a slot that it uses up. A long task uses a whole slot. Short tasks can share one:
+while one of them runs, up to `HORIZON_S` (25 ms) of work may wait behind it. For example, a slot has capacity for six
+tasks of 5 ms, so each has a load of about a sixth of a slot.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from quorate.executor.task import Lane
 SLOT = 1 << 20  # the load of a whole slot; loads are integers, so that their sums have no rounding errors
 HORIZON_S = 0.025  # how much work may wait behind a running short task
 OVERHEAD_S = 0.00002  # the cost of a task that its measured run time leaves out
-BUFFERED_S_MAX = 0.1  # a task that takes longer uses a whole slot, so that no other task waits behind it
+_SLOT_SHARING_S_MAX = 0.1  # a task that takes longer uses a whole slot, so that no other task waits behind it
 
 # A handler's name and a *kind*. A kind is an optional name for a subset of the handler's tasks.
 HandlerKind = tuple[str, str]
@@ -28,7 +26,7 @@ HandlerKind = tuple[str, str]
 
 def short_load(mean_s: float | None) -> int:
     """Return the load of one short task. `mean_s` is `None` if its handler has not been measured."""
-    if mean_s is None or mean_s > BUFFERED_S_MAX:
+    if mean_s is None or mean_s > _SLOT_SHARING_S_MAX:
         return SLOT
     cost_s = mean_s + OVERHEAD_S
     # One slot takes 1 + HORIZON_S / cost_s such tasks: one that runs, and the others behind it.
@@ -41,10 +39,11 @@ class Profile(NamedTuple):
     Attributes:
         handler_kind: The handler, and the kind under which its tasks are queued.
         pool: Identifies the pool that runs them.
-        lane: Their lane.
+        lane: Whether they are short or long, and CPU-bound or I/O-bound.
         mean_s: Their mean run time, or `None` if it has not been measured.
-        is_unknown: Too little is known to rule out that they are long.
-        limits: The concurrency limits that apply, each as `(key in Snapshot.loads, limit)`.
+        is_unknown: Too few runs have been measured to rule out that they are long.
+        limits: The concurrency limits that apply, as `(key, limit)` pairs. `Snapshot.loads[key]` is the load
+            that counts against the limit.
         burst: Size of the rate limit's token bucket, or `None` without a rate limit.
         is_blocked: None of them may start, for example because of a pause.
         batch_size: For a handler that takes many tasks in one call, the number of tasks per call, and otherwise 0. A
@@ -65,15 +64,17 @@ class Profile(NamedTuple):
 class PoolState(NamedTuple):
     """The slots of one pool.
 
+    Long tasks may use only `long_slots` of them. The rest are reserved for short tasks.
+
     Attributes:
-        slots: Number of slots that have a runner, not counting the `lent` ones.
+        slots: Number of slots that have a worker process, not counting the `lent` ones.
         long_slots: Maximum number of long tasks.
         long: Number of running long tasks.
-        unknown: Number of running tasks of unknown handlers.
-        probes: Maximum number of tasks of unknown handlers in the reserve. It is limited because they may be long.
+        unknown: Number of running tasks that may be short or long, because too few runs have been measured.
+        probes: Maximum number of `unknown` tasks in the reserved slots.
         lent: Number of running tasks that wait for other tasks, and have lent out their slots meanwhile.
         is_shared: The pool shares its limit on long tasks with other process pools.
-        is_starting: The pool has no ready runner yet, and `slots` is the number that it will have.
+        is_starting: The pool has no ready worker process yet, and `slots` is the number that it will have.
     """
 
     slots: int
@@ -91,8 +92,8 @@ class Snapshot(NamedTuple):
 
     Attributes:
         pools: The pools that are in use.
-        loads: Load of the tasks in runners, summed under four types of key: the handler's name, the `HandlerKind`,
-            `(lane,)` and the pool. A pool's sum includes only short tasks.
+        loads: Total load of the tasks that have been sent to workers. There is a total for each handler name, each
+            `HandlerKind` and each `(lane,)`. Each pool also has a total, of its short tasks only.
         queued: Number of queued tasks for each `HandlerKind` that has any.
         isolated: Each `HandlerKind` that has a queued task which must run alone in a process. No more tasks of these
             are admitted.

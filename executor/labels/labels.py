@@ -1,24 +1,19 @@
 """Decides from measured run times where and how each handler's tasks are run.
 
-Tasks are measured separately for each handler and *kind*, a named subset of the handler's tasks. The scheduler reports
-run times here, and they are kept in one *row* per handler and kind. The number of rows is limited, so a kind for which
-there is no room *shares* the row of the handler's tasks that have no kind.
-
-Each row has a classifier (`classifier.py`), which decides whether the tasks are CPU-bound or I/O-bound (their
-*resource*), and whether they are short or long. The boundary between short and long is the *cutoff*, which adapts to
-the workload. This verdict is the row's *label*. It is *provisional* at first, and *settled* after enough runs.
+Short tasks should not wait behind long ones, and I/O-bound tasks can share a process while CPU-bound ones cannot. So
+the scheduler reports run times to `Labels`, which gives the tasks a *label*: CPU-bound or I/O-bound (the `Resource`),
+and short or long. The boundary between short and long, the *cutoff*, adapts to the workload.
 
 From the label and the handler's declaration, `Labels` answers three questions:
 
-- `lane`: in which of the four queues (*lanes*) do the tasks wait? There is one for each possible label.
-- `form`: which type of worker process (*runner*) takes them? It runs one task at a time, or many in threads or in an
+- `lane`: in which of four queues do the tasks wait? There is one for each possible label.
+- `form`: which type of worker process (runner) takes them? It runs one task at a time, or many in threads or in an
   event loop.
-- `batch_tasks`: how many are sent to a runner in one message, to be run as separate calls? This is unrelated to a
-  *batch handler*, which is declared with the `batch` option and processes many tasks in a single call.
+- `batch_tasks`: how many tasks are sent to a runner in one message?
 
-The lane comes from the first of these that applies: the handler's declaration, a settled local label, a label from
-other nodes (`set_peer_labels`), a provisional local label, or the default. The default is io-short for coroutines and
-otherwise cpu-short, whose tasks have a process to themselves and can therefore be measured exactly.
+A handler's tasks can be divided into named *kinds*, which are labeled separately. Each handler and kind has a row in a
+table, with its measurements and a classifier (`classifier.py`). When there is no room for another row, a new kind
+shares the row of the handler's tasks that have no kind.
 """
 
 from __future__ import annotations
@@ -45,7 +40,7 @@ RATE_WEIGHT = 0.5  # weight of the latest `CUTOFF_TICK_S` in the moving average 
 LOAD_SAMPLES = 20  # a handler with fewer samples does not influence the cutoff
 SLOTS_FIRST = {Resource.CPU: 3, Resource.IO: 32}  # the number of worker slots to assume until `resize` is called
 
-BATCH_S = 0.002  # target run time of a batch
+BATCH_S = 0.002  # target run time of the tasks that are sent to a runner in one message
 BATCH_TASKS_MAX = 256
 WARN_SAMPLES = 100  # needed before measurements can contradict a declared lane
 
@@ -69,6 +64,15 @@ class Labels:
     # Queries.
 
     def lane(self, handler: str, kind: str) -> Lane:
+        """Return the lane for these tasks, from the first of the following that exists.
+
+        1. The lane that the handler declares.
+        2. The local label, once it is based on enough runs (*settled*).
+        3. A label from another node (`set_peer_labels`).
+        4. The local label, before it is settled.
+        5. The default: io-short for coroutines, and otherwise cpu-short, where a task has a process to itself and can
+           therefore be measured exactly.
+        """
         declared = self._handlers.get(handler)
         if declared is not None and declared.lane is not None:
             return declared.lane
@@ -99,7 +103,10 @@ class Labels:
         return Form.PROCESS if row is not None and row.classifier.blocks_loop else Form.LOOP
 
     def batching(self, handler: str) -> Batch | None:
-        """Return the handler's `batch` option, if any. A batch handler is measured per call, not per task."""
+        """Return the handler's `batch` option, if any.
+
+        A handler with this option (a *batch handler*) processes many tasks in a single call, and is measured per call.
+        """
         declared = self._handlers.get(handler)
         return None if declared is None else declared.batch
 
@@ -109,7 +116,10 @@ class Labels:
         return (row is None or not row.classifier.is_settled) and (handler, kind) not in self._peers
 
     def queue_kind(self, handler: str, kind: str) -> str:
-        """Return the kind under which tasks are queued: "" if it shares a row, which limits the number of queues."""
+        """Return the kind under which to queue these tasks.
+
+        Kinds that share a row also share the queue of the kind "", so that the number of queues is limited too.
+        """
         return "" if self._rows.is_shared(handler, kind) else kind
 
     def mean_s(self, handler: str, kind: str) -> float | None:
@@ -130,9 +140,8 @@ class Labels:
     def batch_tasks(self, handler: str, kind: str) -> int:
         """Return how many tasks to send to a runner together: about 2 ms of work, and from 1 to 256 tasks.
 
-        Tasks are sent singly if they are long or unknown, or if one recently ran for much too long (see `overran`).
-        `recycle_after` is the number of tasks after which a handler's process is replaced. A batch is at most half of
-        that, because two batches can be in flight when the replacement is due.
+        The runner still makes one call per task. Tasks are sent singly if they are long or unknown, or if one recently
+        ran for much too long (see `overran`).
         """
         row = self._rows.find(handler, kind)
         if row is not None and row.classifier.overran_recently:
@@ -143,6 +152,8 @@ class Labels:
         declared = self._handlers.get(handler)
         if declared is not None and declared.batch is not None:
             return 1  # a batch handler's queue chooses the size of each call itself
+        # The process is replaced after `recycle_after` tasks. Two messages can be in flight when that is due, so each
+        # may hold at most half as many.
         recycle_after = None if declared is None else declared.recycle_after
         tasks_max = BATCH_TASKS_MAX if recycle_after is None else min(BATCH_TASKS_MAX, recycle_after // 2)
         return max(1, min(tasks_max, int(BATCH_S / max(mean_s, 1e-6))))
@@ -194,7 +205,7 @@ class Labels:
         return self._changes(self._rows.keys(), now)
 
     def set_peer_labels(self, rows: Sequence[Label]) -> list[Label]:
-        """Replace all labels from other nodes with `rows`, which are labels and not rows of local measurements."""
+        """Replace all labels from other nodes with the given ones."""
         peers = {(label.handler, label.kind): label for label in rows[:PEERS_MAX]}
         touched = self._peers.keys() | peers.keys()
         before = {key: (self.lane(*key), self.form(*key)) for key in touched}
@@ -325,7 +336,7 @@ class Labels:
             for (handler, kind), row in self._rows.items()
             if row.runs_per_s > 0
             and row.classifier.statistics.weight >= LOAD_SAMPLES
-            and row.reported[0].resource is resource  # the resource of its current lane
+            and row.reported[0].resource is resource  # `reported` is the row's current (lane, form)
         ]
         move = next_cutoff(loads, self._cutoffs[resource], self._slots[resource])
         if move is None:

@@ -1,23 +1,22 @@
 """Holds the executor's queued tasks, and decides which queues may start one.
 
-There is one queue for each handler and *kind*, which is an optional name for a subset of the handler's tasks. The
-scheduler adds tasks with `offer`, asks `next_startable` for a queue whenever a worker slot is free, and reports back
-with `batch_sent` and `tasks_ended`. A `Batch` is a group of tasks that is sent to one slot together.
+There is one queue for each handler and *kind*, an optional name for a subset of the handler's tasks. Each queue belongs
+to a *pool* of equivalent worker processes (runners), and to one of that pool's four *lanes*: CPU-bound or I/O-bound,
+and short or long. `Labels` chooses the pool and the lane from measured run times. When its choice changes, the whole
+queue moves.
 
-Each queue belongs to a *pool*, a group of equivalent workers (*runners*). Within that pool it is in one of four
-*lanes*: CPU-bound or I/O-bound, and short or long. Measured runs give each handler and kind a *label*, which selects
-both the pool and the lane. When the label changes, the whole queue moves. A queue is *unknown* until enough runs have
-been measured.
+A task passes through the backlog in four steps:
 
-A pool's `Form` says how its runners work: one task at a time in a process, or many in threads or an event loop.
-
-The backlog also enforces pauses, concurrency limits and rate limits. When it is a queue's turn but its handler may not
-start a task, the queue is *blocked*: it is set aside, and costs nothing until it is unblocked.
+1. `offer` adds it to its queue.
+2. When a worker slot is free, `next_startable` picks the next queue of a lane. A queue that is held back by a pause, a
+   concurrency limit or a rate limit is *blocked*: it is set aside, and costs nothing until it is unblocked.
+3. The scheduler sends some of that queue's tasks to the slot as one `Batch`, and calls `batch_sent`.
+4. `tasks_ended` records that the task has ended, and unblocks the queues that may start tasks again.
 
 Two cases get special treatment:
 
-- A *batch handler* takes many tasks in one call. Its queue is also blocked while it is *gathering*, that is, waiting
-  for enough tasks to fill a call.
+- Any handler's tasks are sent in a `Batch`, but a *batch handler* also processes many tasks in a single call. Its queue
+  is blocked while it is gathering enough tasks to fill a call.
 - Tasks that may have crashed a worker go to a second queue of their handler and kind, which has `alone` set. They run
   in a process of their own or, for a batch handler, in smaller calls.
 """
@@ -50,13 +49,15 @@ _handler_kind_and_level = itemgetter(*(Task._fields.index(name) for name in ("ha
 
 
 class Backlog:
-    """The executor's queues. `Sender` reads `usage_by_handler`, `pools` and their lanes directly.
+    """The executor's queues.
+
+    A queue is *unknown* while too few of its runs have been measured to tell whether its tasks are short or long.
 
     Attributes:
         usage_by_handler: The limits and running tasks of each handler that has a queue.
         rates: Task starts per second by handler: the lower of the operator's and the declared rate limit.
-        lane_running: The number of running tasks in each lane. A `Form.PROCESS` runner runs one task at a time, so a
-            batch there counts as one.
+        lane_running: The number of running tasks in each lane. A `Batch` counts as one task if its runner runs only one
+            task at a time (`Form.PROCESS`).
         lane_means: The mean run time of the tasks that recently arrived in each lane.
         loads: How many worker slots the sent tasks occupy, for admission control. A short task can occupy a fraction
             of a slot, so the values are scaled integers in which `SLOT` is one whole slot. There is a total for each
@@ -141,8 +142,8 @@ class Backlog:
         Tasks from `Executor.submit`, which have a negative `seq`, stay because no other executor can run them.
         """
         position = count()
-        # The tasks of a batch handler have already waited for their batch to fill, so let its next call start without
-        # gathering. Otherwise the wait would start over after each trim, and other handlers would take the free slot.
+        # A batch handler's queue has already waited for a full call. If it had to wait again after each trim, other
+        # handlers would take the free slot in the meantime.
         queue.skips_gathering = queue.batching is not None
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
@@ -176,16 +177,16 @@ class Backlog:
                 when the task is to run in a slot that is reserved for short tasks.
         """
         while True:
-            key = lane.best(unknown=unknown, is_eligible=self._has_nothing_running if probe else None)
-            if key is None:
+            entry = lane.best(unknown=unknown, is_eligible=self._has_nothing_running if probe else None)
+            if entry is None:
                 return None
-            queue = key[QUEUE]  # a heap entry is a tuple, and `QUEUE` is the index of its queue
+            queue = entry[QUEUE]
             usage = self.usage_by_handler[queue.handler]
             if usage.free(queue) <= 0:  # the handler is paused or at a limit, or the queue is gathering
                 usage.has_blocked_queue = True
                 lane.block(queue)
                 continue
-            return key
+            return entry
 
     def update_gathering(self, now: float) -> None:
         """Update which batch handlers' queues are gathering, and unblock those that are full or have waited enough."""
@@ -280,7 +281,7 @@ class Backlog:
     # Labels and limits.
 
     def relabel(self, handler: str, kind: str, now: float) -> None:
-        """Move queues to the pool and lane of their current label. The kind "" selects all of the handler's queues."""
+        """Move a handler's queues to the pool and lane that `Labels` now chooses. The kind "" selects all kinds."""
         usage = self.usage_by_handler.get(handler)
         for queue in () if usage is None else tuple(usage.queues):
             if kind not in ("", queue.kind):
@@ -311,7 +312,7 @@ class Backlog:
             self.relabel(handler, "", now)
 
     def update_known(self, queue: HandlerQueue, now: float) -> None:
-        """Mark a queue as known if it now has a label."""
+        """Clear a queue's `is_unknown` if its tasks are now known to be short or long."""
         if queue.is_unknown and not self._is_unknown(queue):
             self._lane(queue).set_unknown(queue, is_unknown=False, now=now)
 
@@ -372,17 +373,18 @@ class Backlog:
             # Keep a queue that has `skips_gathering` set, because a new queue would start gathering again.
             if queue.queued == 0 and now - queue.last_used_at_s > QUEUE_IDLE_S and not queue.skips_gathering:
                 usage = self.usage_by_handler[queue.handler]
-                # Drop nothing while the token bucket is empty: a new one would be full, and exceed the rate limit.
+                # Keep a handler whose token bucket is empty. It would come back with a full bucket, and so exceed its
+                # rate limit.
                 if usage.running == 0 and (usage.rate is None or usage.tokens >= 1):
                     del self._queues[key], self._pool_of[queue]
                     self._batch_handler_queues.pop(queue, None)
                     usage.queues.remove(queue)
                     if not usage.queues:
                         del self.usage_by_handler[queue.handler]
-        used = set(self._pool_of.values())
+        pools_with_queues = set(self._pool_of.values())
         for pool in self.pools.values():
             # A warm pool starts its runners before any task arrives, so it keeps them even without queues.
-            pool.is_used = pool in used or (pool.is_warm and pool.is_wanted)
+            pool.is_used = pool in pools_with_queues or (pool.is_warm and pool.is_wanted)
 
     def _queue(self, handler: str, kind: str, *, alone: bool, now: float) -> HandlerQueue:
         """Return the queue for these tasks, creating it if necessary, and record that it was used."""
@@ -414,7 +416,7 @@ class Backlog:
     def _activate(self, pool: Pool) -> None:
         """Mark a pool as in use, so that the scheduler starts its runners.
 
-        A pool with `is_wanted` keeps at least one runner. It needs more than that only while `is_used` is also set.
+        `is_wanted` gives the pool one runner, and `is_used` gives it its full size.
         """
         if not pool.is_used:
             pool.is_wanted = pool.is_used = self.needs_runners = True
@@ -427,7 +429,10 @@ class Backlog:
         return self.is_unknown(queue.handler, queue.kind, queue.lane)
 
     def is_unknown(self, handler: str, kind: str, lane: Lane) -> bool:
-        """Return whether tasks are in a short lane only for lack of measurements. A declared lane counts as known."""
+        """Return whether these tasks are in a short lane, but might turn out to be long.
+
+        That is the case if the handler is `unproven`, or if it declares no lane and has too few measurements.
+        """
         if lane.is_long:
             return False
         declared = self._handlers.get(handler)

@@ -1,4 +1,4 @@
-"""Finishes the work that a handler returns instead of doing: a coroutine, a generator or a future.
+"""Runs a coroutine, a generator or a future to completion when a handler returns one as its result.
 
 A plain decorator around an `async def`, a forgotten `await` and a `yield` all make a function return before its body
 has run. Such a return value is run to completion as part of the task, within the task's time limit. Lazy work that

@@ -1,7 +1,10 @@
-"""Calls a task's function, hooks and signals, and applies `autoretry_for`, for workers and `Task.apply`.
+"""Runs one attempt of a Celery task, in a worker or for `Task.apply`.
 
-`running_to_end` wraps the function so that a lazy return value, such as a generator, is evaluated as part of the run.
-`RetryLater` is Quorate's exception for running a task again, and Celery's `Retry` is a subclass of it.
+`run` calls the task's function, with Celery's hooks and signals before and after it. If the function returns a lazy
+value, such as a generator, `running_to_end` evaluates it as part of the attempt.
+
+The attempt returns the function's value, or raises. To have the task run again, it raises Quorate's `RetryLater`, of
+which Celery's `Retry` is a subclass. That happens if the task called `retry()`, or if `autoretry_for` covers its error.
 """
 
 from __future__ import annotations
@@ -95,9 +98,11 @@ class _Attempt:
     """Calls the hooks and signals of one run. As a context manager, it sends `task_prerun` and `task_postrun`."""
 
     def __init__(self, task: RunnableTask, request: Request) -> None:
-        self._task, self._request = task, request
-        self._started_s, self._value = time.monotonic(), None
-        self._call = {"task_id": request.id, "args": request.args, "kwargs": request.kwargs}
+        self._task = task
+        self._request = request
+        self._started_s = time.monotonic()
+        self._value: Any = None
+        self._call = {"task_id": request.id, "args": request.args, "kwargs": request.kwargs}  # passed to signals
         self.hook_args = (request.id or "", request.args, request.kwargs)
 
     def __enter__(self) -> _Attempt:
@@ -117,15 +122,16 @@ class _Attempt:
         """Call the success hooks and return `value`. Raises `Retry` instead if the task called `retry()` earlier."""
         if (retry := self._resolve_retries(value)) is not None:
             self._retry(retry)
-        self._value, runtime = value, time.monotonic() - self._started_s
-        self._after_outcome(self._task.on_success, value, *self.hook_args)
+        self._value = value
+        runtime = time.monotonic() - self._started_s
+        self._call_hook_logging_errors(self._task.on_success, value, *self.hook_args)
         signals.task_success.send(self._task, result=value, runtime=runtime)
-        self._after_outcome(self._task.after_return, states.SUCCESS, value, *self.hook_args, None)
+        self._call_hook_logging_errors(self._task.after_return, states.SUCCESS, value, *self.hook_args, None)
         return value
 
     def failed(self, error: BaseException) -> None:
-        """Raise the exception that ends the run. Must be called while `error` is being handled."""
-        final = self._after_autoretry(error)
+        """Call the retry or failure hooks, and always raise. Call this in the `except` block that caught `error`."""
+        final = self._apply_autoretry(error)
         final = self._resolve_retries(final) or final
         if isinstance(final, RetryLater):
             self._retry(final)
@@ -133,7 +139,7 @@ class _Attempt:
             info = ExceptionInfo.of(final)
             self._task.on_failure(final, *self.hook_args, info)
             signals.task_failure.send(self._task, exception=final, traceback=info.tb, einfo=info, **self._call)
-            self._after_outcome(self._task.after_return, states.FAILURE, final, *self.hook_args, info)
+            self._call_hook_logging_errors(self._task.after_return, states.FAILURE, final, *self.hook_args, info)
         raise final
 
     def _retry(self, retry: RetryLater) -> None:
@@ -143,8 +149,8 @@ class _Attempt:
         signals.task_retry.send(self._task, request=self._request, reason=retry, einfo=info)
         raise retry
 
-    def _after_outcome(self, hook: Callable[..., None], *arguments: Any) -> None:
-        """Call a hook whose failure does not change the outcome of the task, as in a Celery worker."""
+    def _call_hook_logging_errors(self, hook: Callable[..., None], *arguments: Any) -> None:
+        """Call a hook and log its exception, as a Celery worker does. An eager run raises the exception instead."""
         try:
             hook(*arguments)
         except Exception:
@@ -153,26 +159,26 @@ class _Attempt:
             _log.exception("A hook of task %s[%s] raised an exception", self._request.task, self._request.id)
 
     def _resolve_retries(self, outcome: object) -> Retry | None:
-        """Return the retry that continues this task, and submit any others as separate tasks.
+        """Return the `Retry` with which this task runs again, if any, and submit other retries as separate tasks.
 
-        Celery sends a message in every call of `retry()`, so a retry takes place even if the task catches the
-        exception.
+        In Celery, every call of `retry()` sends a message, even if the task catches the exception or calls `retry()`
+        again. Here the calls are only recorded while the task runs, and take effect in this method.
+
+        `outcome` is what the task returned or raised. If it is a `Retry`, that is the task's own retry. Otherwise the
+        last call is, not counting *additional* calls such as `retry(args=[2], throw=False)`, which pass new arguments
+        and do not raise.
         """
         retry_calls = self._request.retry_calls
-        # The task continues with the `Retry` that it raised or returned, or else with its last `retry()` call. An
-        # additional call (new arguments and `throw=False`) asks for a separate task instead.
-        continuing = next((call.retry for call in reversed(retry_calls) if not call.is_additional), None)
-        continuing = outcome if isinstance(outcome, Retry) else continuing
+        last_retry = next((call.retry for call in reversed(retry_calls) if not call.is_additional), None)
+        own_retry = outcome if isinstance(outcome, Retry) else last_retry
         for retry, is_additional in retry_calls:
-            # An ordinary call with the same arguments as the continuing retry is a duplicate of it.
-            is_repeated = (
-                continuing is not None and retry.next_arguments == continuing.next_arguments and not is_additional
-            )
-            if retry is not continuing and not is_repeated:
+            has_same_arguments = own_retry is not None and retry.next_arguments == own_retry.next_arguments
+            is_duplicate = has_same_arguments and not is_additional
+            if retry is not own_retry and not is_duplicate:
                 submit_retry(self._task.app, self._request, retry, self._task.priority)
-        return continuing
+        return own_retry
 
-    def _after_autoretry(self, error: BaseException) -> BaseException:
+    def _apply_autoretry(self, error: BaseException) -> BaseException:
         """Return `Retry` if `autoretry_for` covers `error` and retries are left; otherwise the exception to raise."""
         task = self._task
         excluded = (RetryLater, Ignore, Reject, TimeLimitExceeded, *task.dont_autoretry_for)
@@ -184,8 +190,8 @@ class _Attempt:
             options["countdown"] = countdown
         try:
             return task.retry(exc=error, throw=False, **options)
-        except Exception as exhausted:
-            return exhausted
+        except Exception as final_error:  # for example, because no retries are left
+            return final_error
 
 
 def _state_after(error: BaseException | None) -> str:

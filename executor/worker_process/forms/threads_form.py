@@ -1,20 +1,19 @@
-"""The `THREADS` form (type) of worker process: runs I/O-bound tasks concurrently, each in a thread.
+"""Runs I/O-bound tasks concurrently in one worker process, each task in a thread.
 
-The *node* is the parent process. It sends the tasks, and identifies each by a *number* that it assigns in ascending
-order. The main thread receives the tasks, and the task threads take them in order. The *side thread* handles the node's
-commands and enforces timeouts. `slots` is how many tasks may run concurrently.
+The parent process (the *node*) sends the tasks, each identified by a number. Three kinds of thread work on them:
 
-A thread that takes a task normally wakes another thread for the next one. That would be wasteful for a *brief* task,
-one that is expected to cost less than a thread switch. So while a thread is running a brief task, the next brief task
-is left for that same thread. If the running task turns out to be slow, the side thread notices this *stall* within
-about two milliseconds and wakes another thread.
+- The main thread receives the tasks and queues them.
+- Up to `slots` task threads take tasks from the queue, oldest first, and run them. Each writes its task's number and
+  start time to its row of a table in shared memory, so that the node sees what is running, even after a crash.
+- The *side thread* handles the node's commands and enforces timeouts.
+
+Waking a thread is wasteful for a *brief* task, one that is expected to cost less than a thread switch. So while a
+thread is running a brief task, the next brief task is left for that same thread. If the running task turns out to be
+slow, the side thread notices the stall within about two milliseconds and wakes another thread.
 
 A timeout or a cancellation interrupts the task's thread. A thread that has not stopped five seconds later is
-*abandoned*: the task's outcome is reported and another thread takes its slot. If the thread ends later, it is reported
-as stopped. The node replaces a process that has too many abandoned threads.
-
-Each thread has a row in the *slot table*, the shared memory from which the node sees what is running, even after a
-crash. The row holds the number and the start time of the thread's task. The number is 0 while no task is running.
+*abandoned*: the task's outcome is reported, and another thread takes its slot. The node replaces a process that has too
+many abandoned threads.
 """
 
 from __future__ import annotations
@@ -50,12 +49,15 @@ class ThreadsForm:
     and `tick`.
     """
 
-    blocking_task = 0  # this form has no event loop that a task could block
+    blocking_task = 0  # for heartbeats: the task that blocks the event loop; always 0, because there is no loop here
 
     def __init__(self, services: WorkerServices, *, slots: int) -> None:
-        self._services, self._results, self._table = services, services.results, services.slot_table
+        self._services = services
+        self._results = services.results
+        self._table = services.slot_table  # shared with the node; a task number of 0 marks an idle row
         self._inbox = TaskInbox()
-        self._lock, self._waiting = self._inbox.lock, self._inbox.waiting
+        self._lock = self._inbox.lock
+        self._waiting = self._inbox.waiting  # the tasks that have not started, oldest first
         self._resolver = services.resolver
         self._slots = slots
         self._threads: set[TaskThread] = set()
@@ -78,9 +80,9 @@ class ThreadsForm:
 
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
-        for first, tasks in self._services.receive():
+        for first_number, tasks in self._services.receive():
             with self._lock:
-                self._inbox.add(first, tasks)
+                self._inbox.add(first_number, tasks)
                 self._wake_another()
             self._start_threads()
         with self._lock:
@@ -145,15 +147,16 @@ class ThreadsForm:
         with self._lock:
             if self._is_checking_stalls:
                 self._check_stall()
-            for thread in tuple(self._threads) if self._is_checking_timeouts else ():
-                if thread.is_interruptible and thread.interrupted is None and now_s >= thread.deadline_s:
-                    thread.interrupt(TimeLimitExceeded, now_s)
-                elif (
-                    thread.is_interruptible
-                    and thread.interrupted is not None
-                    and now_s - thread.interrupted_s >= ABANDON_S
-                ):
-                    self._abandon(thread)
+            if self._is_checking_timeouts:
+                for thread in tuple(self._threads):
+                    if thread.is_interruptible and thread.interrupted is None and now_s >= thread.deadline_s:
+                        thread.interrupt(TimeLimitExceeded, now_s)
+                    elif (
+                        thread.is_interruptible
+                        and thread.interrupted is not None
+                        and now_s - thread.interrupted_s >= ABANDON_S
+                    ):
+                        self._abandon(thread)
             self._is_checking_timeouts = any(
                 thread.is_interruptible and (thread.interrupted is not None or thread.deadline_s < math.inf)
                 for thread in self._threads
@@ -178,7 +181,7 @@ class ThreadsForm:
         if self._waiting and self._inbox.started_count == self._started_at_last_tick:
             for thread in self._threads:
                 if thread.is_brief and thread.call is not None:
-                    thread.call.sampler.record_slow_run()
+                    thread.call.sampler.record_slow_run()  # the handler's next tasks are not brief either
                     self._clear_brief(thread)
             self._wake_another()
         self._started_at_last_tick = self._inbox.started_count
@@ -264,8 +267,9 @@ class ThreadsForm:
     def _finish_task(self, thread: TaskThread) -> NumberedTask | None:
         """Free the slot of the thread's finished task. Return its next task, or `None` if it must wait for one.
 
-        Results are normally sent after every task. Between two brief tasks, they stay buffered up to `FLUSH_BYTES`,
-        and the side thread sends them with its next stall check. Only then can the thread get its next task here.
+        Normally this sends the result and returns `None`. The exception is a brief task that is followed by another
+        brief one. As long as at most `FLUSH_BYTES` are unsent, the result is then left for the side thread to send, and
+        this thread may take the next task immediately.
         """
         with self._lock:
             self._table.numbers[thread.row] = 0

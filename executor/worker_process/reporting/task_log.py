@@ -1,18 +1,16 @@
 """Captures the log records that tasks emit, respecting the application's logging configuration.
 
-By default, records from INFO upward are written in the format of the node's log, which names the task. If the
-application sets only a level (`logging.basicConfig(level=...)`), that level is used with the same format. A custom
-format is left unchanged, because a program may parse it. No record is written twice.
+A task's records are stored with the task (`Output.keep`). They also appear in the node's log, unless task output is
+turned off there (`Output.lines` is None). Records from outside a task always appear in the node's log.
 
-A record can go to three places, all reached through `Output`:
+How the records are captured depends on how the application has configured logging:
 
-- `Output.keep` adds it to the output that is stored with the running task, if there is one.
-- `Output.lines` formats it and writes it to the node's log. It is None if task output should not appear there.
-- `Output.write_to_real_stderr` writes it unchanged. This is for records in a custom format, and for records from
-  outside a task while `lines` is None.
-
-The worker has replaced `sys.stdout` and `sys.stderr` with `OutputStream` objects, which capture what a task prints. In
-this module, "handler" always means a `logging.Handler`.
+- With no configuration, `TaskLog` becomes the root logger's handler. It writes records from INFO upward in the format
+  of the node's log, which names the task.
+- With only a level, as in `logging.basicConfig(level=...)`, `TaskLog` replaces the application's handler and uses that
+  level.
+- With a custom format, the application's handler stays, because a program may parse its lines. If it writes to stdout
+  or stderr, it gets a `_PassThroughStream`, which captures the lines without changing them.
 """
 
 from __future__ import annotations
@@ -37,7 +35,8 @@ class TaskLog(logging.Handler):
         if _is_already_written(logging.getLogger(record.name), self):
             return
         try:
-            output, task = self._output, self._output.current
+            output = self._output
+            task = output.current  # None outside a task
             text = self.format(record) + "\n"
             output.keep(text)
             if output.lines is not None:
@@ -58,8 +57,8 @@ class TaskLog(logging.Handler):
             root.addHandler(self)
             if root.level == logging.WARNING:  # Python's default
                 root.setLevel(logging.INFO)
-        # A handler that writes to stdout or stderr would have its records captured as printed text. If it is a root
-        # handler with the default format, take its place. Otherwise give it a stream that preserves its format.
+        # The worker has replaced stdout and stderr with `OutputStream` objects, to capture what tasks print. Records
+        # must not be captured as printed text, so replace or redirect each handler that writes to one of these.
         for logger in _loggers():
             for handler in tuple(logger.handlers):
                 if not (isinstance(handler, logging.StreamHandler) and isinstance(handler.stream, OutputStream)):
@@ -72,8 +71,8 @@ class TaskLog(logging.Handler):
                     handler.setStream(_PassThroughStream(self._output))
 
     def after_fork(self) -> None:
-        """Stop capturing output in a process that a handler has forked."""
-        self._output.remove()
+        """Stop capturing output in a child process that a task has forked."""
+        self._output.remove()  # restores the real stdout and stderr
         if self._output.lines is None:
             logging.getLogger().removeHandler(self)
 
