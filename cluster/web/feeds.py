@@ -124,6 +124,7 @@ class Feeds:
     async def _update_loop(self, feed: _Feed, part: Part, visitor: Visitor) -> None:
         """Rebuild and publish a part until the task is cancelled. `visitor` is the part's first reader."""
         while True:
+            feed.refresh_requested.clear()  # before the build, so that a request during it causes another one
             cpu_before_s = time.thread_time()
             try:
                 data = await part.make(visitor)
@@ -133,7 +134,6 @@ class Feeds:
                 _log.exception("page_part_failed")
                 data = {"error": f"could not load this part of the page: {type(error).__name__}"}
             feed.publish(json.dumps({"at_ms": int(time.time() * 1000), **data}))
-            feed.refresh_requested.clear()
             cpu_used_s = time.thread_time() - cpu_before_s
             with suppress(TimeoutError):
                 async with asyncio.timeout(max(part.every_s, cpu_used_s / CPU_SHARE)):

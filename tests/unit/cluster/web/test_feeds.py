@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from contextlib import aclosing
 
 import pytest
 
@@ -70,6 +71,25 @@ def test_a_part_that_fails_says_so_and_goes_on() -> None:
         assert [told async for told in reader][1:] == []
 
     played(make, story)
+
+
+def test_a_refresh_during_a_rebuild_causes_another_rebuild() -> None:
+    builds = []
+
+    async def make(_visitor: Visitor) -> Json:
+        builds.append(None)
+        if len(builds) == 1:
+            feeds.refresh()  # an action changes the cluster after this build has read it
+        return {"build": len(builds)}
+
+    async def read_second_build() -> None:
+        async with asyncio.timeout(10), aclosing(feeds.stream(["lanes"], ANN)) as reader:
+            while '"build": 2' not in await anext(reader):
+                pass
+
+    feeds = Feeds({"lanes": Part(make=make, every_s=3600.0)})
+    asyncio.run(read_second_build())
+    assert len(builds) == 2
 
 
 def test_a_part_that_is_named_twice_stops_when_its_reader_leaves() -> None:
