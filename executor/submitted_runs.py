@@ -1,7 +1,9 @@
 """Implements `Executor.submit`: runs a function as a task, and passes its outcome to a future.
 
-The executor identifies each task by a `seq` number. These tasks get negative ones, which tells them apart from the
-tasks that were passed to `Executor.offer`.
+The executor takes work in two ways. `Executor.offer` takes ready-made tasks and reports their outcomes to callbacks.
+`Executor.submit` takes a function and returns a future. Both kinds of task go through the same main loop, which
+identifies a task by its `seq` number. Submitted functions get negative numbers, so that their outcomes can be picked
+out and passed to their futures.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ class SubmittedRuns:
         intake: The queue through which tasks reach the executor's main loop.
         handlers: The handlers that workers have loaded.
         guarantee: The delivery guarantee, such as at-least-once, of handlers that declare none.
-        add: Registers a function that is not one of those handlers.
+        add: Registers a submitted function as a new handler.
         cancel: `Executor.cancel`.
     """
 
@@ -45,14 +47,17 @@ class SubmittedRuns:
         add: Callable[[SubmittedFunction], None],
         cancel: Callable[[int], bool],
     ) -> None:
-        self._intake, self._handlers, self._guarantee = intake, handlers, guarantee
-        self._register, self._cancel = add, cancel
+        self._intake = intake
+        self._handlers = handlers
+        self._guarantee = guarantee
+        self._add_handler = add
+        self._cancel = cancel
         self._seqs = itertools.count(-1, -1)  # offered tasks use non-negative numbers
-        self._functions: dict[Callable[..., Any], SubmittedFunction] = {}
-        self._futures: dict[int, tuple[TaskFuture, Task]] = {}
+        self._functions: dict[Callable[..., Any], SubmittedFunction] = {}  # those registered with `add`
+        self._futures: dict[int, tuple[TaskFuture, Task]] = {}  # the unfinished runs, by `seq`
 
     def locate(self, function: Callable[..., Any]) -> SubmittedFunction:
-        """Locate a function, using the cache. Raises `HandlerError` if another process could not import it."""
+        """Return where a worker can import the function from. Raises `HandlerError` if it cannot be imported."""
         return self._functions.get(function) or locate(function)
 
     def submit(
@@ -82,18 +87,19 @@ class SubmittedRuns:
             return False
 
     def _handler_name(self, function: Callable[..., Any], located: SubmittedFunction) -> str:
-        """Return the function's handler name if workers have loaded it. Otherwise register it under its own name."""
+        """Return the function's handler name. If it is not a loaded handler, register it as `module:qualname` first."""
         if function not in self._functions:
             for name, known in RunnableHandlers().items():
                 if known.function is function and name in self._handlers:
                     return name
-            self._register(located)  # must happen before another thread can find it in `_functions` and offer a task
+            # Register first: another thread may queue a task as soon as it finds the function in `_functions`.
+            self._add_handler(located)
             self._functions[function] = located
         return located.name
 
     def wait(self) -> None:
         """Block until all submitted functions have finished or the executor has stopped."""
-        # The intake's count of tasks is no use here: it briefly omits a task between a lost run and its repetition.
+        # Wait on the futures, because the intake's count of tasks briefly omits a task that is about to run again.
         while self._futures and self._intake.is_open:
             wait([future for future, _ in tuple(self._futures.values())], POLL_S)
 
@@ -108,7 +114,7 @@ class SubmittedRuns:
         return outcomes
 
     def route_done(self, seqs: list[int]) -> list[int]:
-        """Do the same as `route_outcomes` for the `seq` numbers of tasks that returned `None`."""
+        """Given the tasks that returned `None`, complete the futures of submitted functions and return the rest."""
         if self._futures:
             self.route_outcomes([Outcome(seq, -seq, Status.DONE) for seq in seqs if seq < 0])
             seqs = [seq for seq in seqs if seq >= 0]
@@ -120,8 +126,10 @@ class SubmittedRuns:
         if self._intake.is_open and self._may_repeat(task):
             if outcome.status is Status.LOST:  # its worker exited for a reason unrelated to this task
                 return task
-            if outcome.fault is not None and is_shared(outcome.fault):  # its whole batch failed
-                retry = task._replace(attempt=task.attempt + 1)  # which puts it into a smaller batch
+            if outcome.fault is not None and is_shared(outcome.fault):
+                # The task ran in a batch that failed as a whole, perhaps because of another task. With a higher
+                # attempt number, it joins a smaller batch.
+                retry = task._replace(attempt=task.attempt + 1)
                 self._futures[outcome.seq] = future, retry
                 return retry
         del self._futures[outcome.seq]
@@ -129,7 +137,10 @@ class SubmittedRuns:
         return None
 
     def _may_repeat(self, task: Task) -> bool:
-        """Return whether a task may run again after another task made its batch fail or its worker exit."""
+        """Return whether a task may run again after another task made its batch fail or its worker exit.
+
+        Only a batch handler (one that takes several tasks per call) restricts this: it must be at-least-once.
+        """
         declared = self._handlers.get(task.handler)
         if declared is None or declared.batch is None:
             return True

@@ -1,8 +1,11 @@
-"""The interface through which a worker calls and interrupts foreign handlers, which are not written in Python.
+"""The interface between a worker and *foreign* handlers: task functions written in Java or C.
 
-A foreign function takes the encoded arguments and a `ForeignTask`. It returns an `Encoded` result or `None`, and
-reports a failure as `ForeignError`. Python exceptions cannot be raised inside it, so each language has its own way to
-interrupt it. A `ForeignError` after an interrupt is attributed to that interrupt.
+The worker calls such a handler through a `ForeignFunction`, passing the encoded arguments and a `ForeignTask`. The call
+returns an `Encoded` result or `None`, or raises `ForeignError`.
+
+When a task times out or is cancelled, the worker stops a Python handler by raising an exception inside it. That is
+impossible in foreign code, so each language provides a `ForeignCalls.interrupt` function. If the interrupted handler
+then fails with `ForeignError`, the task counts as timed out or cancelled rather than as failed.
 """
 
 from __future__ import annotations
@@ -17,7 +20,10 @@ from quorate.executor.encoding.payload import Encoded
 class ForeignTask(Protocol):
     """A task as passed to a foreign handler.
 
-    `fields` is the task as a tuple, in the field order of `executor.Task`. `trace` is its W3C `traceparent`.
+    Attributes:
+        fields: The values of the task's fields, in the order of `executor.Task`.
+        trace: The task's W3C `traceparent`, for distributed tracing.
+        is_cancelled: A function that returns whether the task has been cancelled or has timed out.
     """
 
     @property
@@ -36,9 +42,11 @@ ForeignFunction = Callable[[bytes, ForeignTask], Encoded | None]
 class ForeignCalls:
     """The functions that interrupt a foreign handler and call its check.
 
-    `interrupt` asks the handler on the thread with the given ident to stop. Any thread may call it, and it does not
-    block. `check`, if there is one, reports whether a task's side effect has already happened. It takes the same
-    arguments as the handler and returns the encoded `[answer, reason]`.
+    Attributes:
+        interrupt: Takes a thread's ident, and asks the handler that runs on that thread to stop. It does not block, and
+            any thread may call it.
+        check: Reports whether a task's side effect has already happened. It takes the same arguments as the handler,
+            and returns an encoded `[answer, reason]`, where the answer is "done", "not done" or "unknown".
     """
 
     interrupt: Callable[[int], None]
@@ -49,8 +57,8 @@ class ForeignError(Exception):
     """A foreign handler's error.
 
     Attributes:
-        trace: Its stack trace.
-        classes: The names of its type and base types.
+        trace: The stack trace in the foreign code, if any.
+        classes: The names of the error's type and base types, for the retry policy.
         after_s: The retry delay that the handler requested, if any.
         is_final: The failure is permanent, so the task must not be retried.
     """

@@ -1,10 +1,12 @@
-"""A bounded table of the (handler, kind) pairs that are measured separately.
+"""A bounded table of the run time measurements from which tasks are labeled.
 
-A *kind* is a name that the submitter gives to a subset of a handler's tasks. Each row's `Classifier` learns whether
-those tasks are short or long, and CPU-bound or I/O-bound.
+A *label* says whether tasks are short or long, and CPU-bound or I/O-bound. One handler's tasks can differ in this, so
+the submitter may divide them into named *kinds*, such as "thumbnail" and "poster" for a handler `resize`. Each
+(handler, kind) pair has its own row, whose `Classifier` learns the label. Tasks without a kind use the handler's
+*shared row*, whose kind is "".
 
-Once a handler has `KINDS_MAX` kinds, a new kind replaces one that has been idle for `IDLE_S`. If none is idle, the new
-kind shares the row of the tasks that have no kind.
+Submitters can invent any number of kinds, so the rows are limited by `KINDS_MAX` and `ROWS_MAX`. At either limit, a new
+kind replaces one of the same handler that has been idle for `IDLE_S`. If none is idle, it uses the shared row too.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ class LabelRow:
         estimate_s: The expected run time, or `None` if nothing has been measured.
         runs_per_s: A moving average of the rate of runs.
         runs_counted: The total number of runs when `runs_per_s` was last updated.
-        is_warned: It has been logged that the measurements contradict the handler's declared lane.
+        is_warned: Whether a warning was logged that the measurements contradict the handler's declared lane.
     """
 
     classifier: Classifier
@@ -50,27 +52,27 @@ class LabelRows:
 
     def __init__(self) -> None:
         self._rows: dict[HandlerKind, LabelRow] = {}
-        self._kinds: dict[str, int] = {}  # handler -> number of its rows that have a kind
-        # Handler -> when to look for an idle row again. A handler is listed here once it has run out of rows.
-        self._next_search_s: dict[str, float] = {}
+        self._kind_counts: dict[str, int] = {}  # by handler; the shared row is not counted
+        # The handlers that have reached a limit, each with the earliest time of its next search for an idle row.
+        self._full_handlers: dict[str, float] = {}
 
     def find(self, handler: str, kind: str) -> LabelRow | None:
-        """Return the kind's own row or the row that it shares, if either exists."""
+        """Return the kind's own row, or else the shared row if the handler has reached a limit, or else `None`."""
         row = self._rows.get((handler, kind))
-        if row is None and handler in self._next_search_s:
+        if row is None and handler in self._full_handlers:
             row = self._rows.get((handler, ""))
         return row
 
     def is_shared(self, handler: str, kind: str) -> bool:
-        """Return whether the kind has no row of its own and there is no room for one."""
-        return handler in self._next_search_s and (handler, kind) not in self._rows
+        """Return whether the kind has no row of its own and its handler has reached a limit."""
+        return handler in self._full_handlers and (handler, kind) not in self._rows
 
     def own(self, handler: str, kind: str) -> LabelRow | None:
         """Return the kind's own row if it has one. Unlike `find`, never return the shared row."""
         return self._rows.get((handler, kind))
 
     def key(self, handler: str, kind: str) -> HandlerKind:
-        """Return the key of the row that records the runs of this kind."""
+        """Return the table key of the kind's own row if it has one, and otherwise that of the shared row."""
         return (handler, kind if (handler, kind) in self._rows else "")
 
     def get_or_create(
@@ -78,13 +80,13 @@ class LabelRows:
     ) -> LabelRow:
         """Return the kind's own row, creating it if there is room. Otherwise return the shared row."""
         if kind and (handler, kind) not in self._rows and not self._make_room(handler, now):
-            kind = ""
+            kind = ""  # use the shared row
         known = self._rows.get((handler, kind))
         if known is not None:
             return known
         row = LabelRow(classifier=Classifier(is_async=is_async, now=now), reported=reported, observed_s=now)
         self._rows[handler, kind] = row
-        self._kinds[handler] = self._kinds.get(handler, 0) + bool(kind)
+        self._kind_counts[handler] = self._kind_counts.get(handler, 0) + bool(kind)
         return row
 
     def items(self) -> Sequence[tuple[HandlerKind, LabelRow]]:
@@ -98,11 +100,11 @@ class LabelRows:
 
     def _make_room(self, handler: str, now: float) -> bool:
         """Return whether the handler may get another row, evicting its longest-idle row if necessary."""
-        if self._kinds.get(handler, 0) < KINDS_MAX and len(self._rows) < ROWS_MAX:
+        if self._kind_counts.get(handler, 0) < KINDS_MAX and len(self._rows) < ROWS_MAX:
             return True
-        if now < self._next_search_s.get(handler, now):
+        if now < self._full_handlers.get(handler, now):
             return False
-        self._next_search_s[handler] = now + EVICTION_SEARCH_S
+        self._full_handlers[handler] = now + EVICTION_SEARCH_S
         candidates = [(row.observed_s, kind) for (name, kind), row in self._rows.items() if name == handler and kind]
         if not candidates:
             return False
@@ -110,5 +112,5 @@ class LabelRows:
         if now - observed_s < IDLE_S:
             return False
         del self._rows[handler, idlest_kind]
-        self._kinds[handler] -= 1
+        self._kind_counts[handler] -= 1
         return True

@@ -1,24 +1,19 @@
 """Creates and maintains the scheduler's pools of *runners*, which are worker processes or remote workers.
 
-Each *source* of handler code, such as a plugin, gets one *pool* for each `Form` of runner:
-
-- `PROCESS`: processes that run one task at a time.
-- `IO_PROCESS`: the same, but in a larger pool for blocking I/O.
-- `THREADS`: processes with many threads.
-- `LOOP`: processes with an event loop.
-
-The last three are the *I/O pools*. A source of remote workers has only one pool. A pool's capacity is counted in
-*slots*, each of which runs one task or batch at a time. Tasks are classed as *short* or *long* by their run time.
+Different tasks need different runners, so each *source* of handler code, such as a plugin, gets four pools, one per
+`Form`. The `PROCESS` pool runs one task per process. The other three are for I/O-bound tasks: `IO_PROCESS` also runs
+one task per process, `THREADS` runs many in threads, and `LOOP` runs many in an event loop. A source of remote workers
+has only one pool.
 
 The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
 
-- Updates each pool's *reserve*, the number of slots that long tasks may not use.
+- Updates each pool's *reserve*: the worker slots that long tasks may not use, so that short tasks need not wait.
 - Applies the operator's limits, and adapts the concurrency limit of each queue of I/O-bound tasks.
-- Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is *drained*:
+- Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is drained:
   it finishes its tasks and exits.
 
-`sizing.py` chooses the size of I/O pools, and `staffing.py` starts and drains runners to match. Nothing here does I/O.
-Instructions are appended to the scheduler's list `out`, and decisions are logged with their reasons.
+`Sizing` chooses the size of each pool for I/O-bound tasks, and `Staffing` decides which runners to start and drain.
+None of these classes touches a process. They append instructions, such as `Kill`, to the scheduler's list `out`.
 """
 
 from __future__ import annotations
@@ -45,7 +40,7 @@ from quorate.executor.task import Form, Limits, Resource, Sample, Status
 SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial values
 IO_PROCESSES_INITIAL = 4
 STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
-RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # initial memory growth at which a source's runner is replaced
+RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # a runner that grows by more is replaced; `heartbeat` may raise this
 ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
@@ -115,7 +110,7 @@ class Upkeep:
                     pool.inherit(previous)
             self.pools[source, form] = pool
             if form is Form.PROCESS:
-                pool.long_limit_pools = self._process_pools
+                pool.long_limit_pools = self._process_pools  # the same list, so the pool also sees later ones
                 self._process_pools.append(pool)
             else:
                 self._sizings[pool] = Sizing(pool, cores=self._cores)
@@ -143,7 +138,7 @@ class Upkeep:
         self._limits = limits
         workers = self._workers if limits.workers is None else max(1, limits.workers)
         for pool in self._process_pools:
-            pool.slots = workers + 1  # the reserved slot is in addition to those for long tasks
+            pool.slots = workers + 1  # `workers` slots for long tasks, and one reserved for short tasks
         for pool, sizing in self._sizings.items():
             sizing.total_max = limits.loop_tasks_max if pool.form is Form.LOOP else limits.io_threads_max
             sizing.bound()  # shrink the pool if it exceeds the new limit
@@ -155,9 +150,10 @@ class Upkeep:
     def measured(
         self, pool: Pool, queue: HandlerQueue, samples: Sequence[Sample], count: int, timed_out: int, now: float
     ) -> bool:
-        """Record finished runs in an I/O pool, and return whether their queue's concurrency limit has changed.
+        """Adapt a queue's concurrency limit to its finished runs, and return whether the limit has changed.
 
-        `count` runs have finished, and `samples` has the measurements of some of them. Other pools are ignored.
+        `count` runs have finished, and `samples` has the measurements of some of them. Only the pools for I/O-bound
+        tasks have such limits.
         """
         sizing = self._sizings.get(pool)
         if sizing is None:
@@ -248,25 +244,25 @@ class Upkeep:
     # Periodic work.
 
     def activate_needed_pools(self) -> None:
-        """Activate the pools that the loaded handlers need, if their source starts runners ahead of tasks."""
+        """Bring the pool of each loaded handler to full size before tasks arrive, if the pool `is_warm`."""
         if len(self._handlers) != self._handler_count:
             self._handler_count = len(self._handlers)
             for name, handler in list(self._handlers.items()):
                 pool = self.pools[handler.source, self._labels.form(name, "")]
                 if pool.is_warm:
-                    # `is_wanted` gives the pool one runner, and `is_used` gives it its full size.
-                    pool.is_wanted = pool.is_used = True
+                    pool.is_wanted = True  # keep at least one runner
+                    pool.is_used = True  # run at full size
 
     def tick(self, now: float) -> None:
         """Update reserves and sizes, drain surplus runners and kill stuck starts. Called every half second."""
         self.activate_needed_pools()
         for pool in self.pools.values():
-            # `arrivals` measures, over successive time windows, how fast short and long work arrives.
+            # `pool.arrivals` measures, over successive time windows, how fast short and long work arrives.
             has_window_ended = pool.arrivals.update_rates(now)
             if has_window_ended:
                 self._reserve(pool, now)
-                # It sees only the tasks that the executor has accepted. Add the backlog that still waits outside the
-                # executor, up to `BUFFER_S` of work per slot, so that the next reserve reflects that demand too.
+                # Tasks that have not been passed to the executor yet (`pool.outside`) are demand too. Count them as
+                # arrivals of the new window, up to `BUFFER_S` of work per slot, so that they affect the next reserve.
                 for lane, backlog in pool.outside.items():
                     pool.arrivals.add(min(backlog.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
             sizing = self._sizings.get(pool)
@@ -291,7 +287,7 @@ class Upkeep:
 
     @property
     def start_s(self) -> float:
-        """The earliest time at which a pool's backoff after failed runner starts ends, or infinity without one."""
+        """The earliest time at which a pool may retry a failed runner start, or infinity if no start has failed."""
         return min((pool.start_at_s for pool in self.pools.values() if pool.failed_starts), default=math.inf)
 
     def forget(self, queues: Sequence[HandlerQueue]) -> None:
