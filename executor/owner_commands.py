@@ -3,10 +3,11 @@
 `Executor` queues each call for the *owner thread*, which runs its main loop and owns all scheduling state. A command
 never blocks: work that cannot be done immediately is completed in later turns of that loop.
 
-A task has two identifiers here: the `seq` that the caller chose, and the `number` that it gets when sent to a runner.
+A task first waits in the scheduler's backlog, and is then sent to a *runner* (a worker process or remote worker), where
+it may wait again before it starts. A command can end a task in the backlog immediately, but for a task that was sent it
+has to ask the runner. A task that is given back to the caller without having started ends as RETURNED.
 
-A *runner* is a worker process or remote worker. To *recall* tasks is to ask it to give back those that have not
-started, and to *drain* it is to let it finish its tasks and exit. A task that ends as RETURNED never started.
+Callers identify a task by the `seq` that they chose. Runners know it by the task number that it gets when it is sent.
 """
 
 from __future__ import annotations
@@ -53,7 +54,9 @@ class OwnerCommands:
         self.grace_ends_at_s = now + grace_s
         self._outcomes.stop()
         tasks = [
-            self._scheduler.task(number) for each in self._supervisor.runners.values() for number, _ in each.running()
+            self._scheduler.task(task_number)
+            for runner in self._supervisor.runners.values()
+            for task_number, _ in runner.running()
         ]
         if running := Counter(task.handler for task in tasks if task is not None):
             names = ", ".join(f"{count} {handler}" for handler, count in running.most_common())
@@ -62,9 +65,9 @@ class OwnerCommands:
             if not runner.is_ready:
                 runner.kill(STOPPED)
                 continue
-            if numbers := self._scheduler.numbers(runner.number):
-                runner.recall(numbers)
-            runner.drain(now)
+            if unfinished_numbers := self._scheduler.numbers(runner.number):
+                runner.recall(unfinished_numbers)  # the runner gives back the tasks that have not started
+            runner.drain(now)  # it exits after finishing the others
 
     def cancel(self, seq: int, kill_after_s: float | None) -> bool:
         """Cancel a task. Return `False` if the executor does not have it."""
@@ -77,18 +80,20 @@ class OwnerCommands:
     def _take_back(self, seqs: Collection[int], unstarted_status: Status, kill_after_s: float | None) -> bool:
         """End tasks that have not started with the status `unstarted_status`, and interrupt those that are running.
 
-        Unless `kill_after_s` is `None`, a runner is killed if one of the tasks still runs after that many seconds.
+        With `kill_after_s`, a runner is killed if one of the tasks still runs after that many seconds. Without it,
+        tasks whose handler has `finishes_when_cancelled` are not interrupted. Return whether any task was found.
         """
         queued, sent = self._outcomes.take_back(seqs, unstarted_status, time.monotonic(), kill_after_s)
         numbers_by_runner: dict[int, list[int]] = {}
-        for runner_number, number in sent:
-            numbers_by_runner.setdefault(runner_number, []).append(number)
-        for runner_number, numbers in numbers_by_runner.items():
+        for runner_number, task_number in sent:
+            numbers_by_runner.setdefault(runner_number, []).append(task_number)
+        for runner_number, task_numbers in numbers_by_runner.items():
             runner = self._supervisor.runners[runner_number]
-            runner.recall(numbers)
-            for number in numbers:
-                if kill_after_s is not None or not self._finishes_when_cancelled(number):
-                    runner.cancel(number)
+            runner.recall(task_numbers)
+            for task_number in task_numbers:
+                may_finish = kill_after_s is None and self._finishes_when_cancelled(task_number)
+                if not may_finish:
+                    runner.cancel(task_number)
         return bool(queued or sent)
 
     def _finishes_when_cancelled(self, number: int) -> bool:
@@ -106,13 +111,17 @@ class OwnerCommands:
             self._outcomes.end(task, Status.RETURNED)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Set or renew the lease, the time-limited right to run tasks. Queued tasks of other leases end as RETURNED."""
+        """Set or renew the node's *lease*, a numbered permission to run tasks until the time `until_s`.
+
+        A task may require a particular lease. When the lease changes, queued tasks that require a different one end as
+        RETURNED.
+        """
         if lease != self._supervisor.lease:
             self._outcomes.hold(lease, time.monotonic())
         self._supervisor.hold(lease, until_s)
 
     def use(self, handlers: Collection[str]) -> dict[str, tuple[int, int]]:
-        """Return the numbers of queued and running tasks for each of the handlers."""
+        """Return the current usage of each of the handlers, as the task counts `(queued, running)`."""
         backlog = self._scheduler.backlog
         queued: Counter[str] = Counter()
         for queue in backlog.queues():
@@ -141,7 +150,7 @@ class OwnerCommands:
         ]
 
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
-        """Report whether an unfinished task is queued or running."""
+        """Report where an unfinished task is, queued or running, and how close its handler is to its limit."""
         usage = self._scheduler.backlog.usage_by_handler.get(handler)
         running, limit = (0, UNLIMITED) if usage is None else (usage.running, usage.limit)
         lane = self._scheduler.labels.lane(handler, kind)
@@ -154,11 +163,13 @@ class OwnerCommands:
         return place
 
     def statistics(self) -> ExecutorStatistics:
-        counts, processes = self._outcomes.counts, self._supervisor.runners
+        counts = self._outcomes.counts
+        supervised = self._supervisor.runners
+        # The scheduler reports each runner's load, and the supervisor knows its process ID.
         runners = tuple(
-            replace(each, pid=processes[each.number].pid)
-            for each in self._scheduler.runners()
-            if each.number in processes
+            replace(report, pid=supervised[report.number].pid)
+            for report in self._scheduler.runners()
+            if report.number in supervised
         )
         return ExecutorStatistics(
             lanes=self._scheduler.lanes(),

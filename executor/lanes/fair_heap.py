@@ -1,13 +1,19 @@
-"""A two-level heap of queues, in which only each handler's first queue competes with other handlers.
+"""A heap of task queues that shares run time fairly among handlers (task functions).
 
-`LaneQueue` uses it to choose the queue from which the next batch of tasks is taken. A handler has one queue for each
-*kind* (named subset) of its tasks. Queues are ordered by priority level, then by *served seconds*, the run time that
-their handler has had, and then by age. Served seconds change with every batch and are shared by all queues of a
-handler. With a single heap, a handler with a hundred kinds would need a hundred sort keys updated after each batch.
+`LaneQueue` uses it to choose the queue from which the next batch of tasks is taken. Queues are ordered by priority
+level, then by *served seconds*, the run time that their handler has had, and then by age. A queue's entry in a heap is
+its *key*.
 
-Keys are updated lazily when they reach the top: a superseded key is skipped, and outdated served seconds are corrected.
-Served seconds normally grow, so an outdated key surfaces early rather than late. A key is superseded when its version
-no longer equals its queue's `key_version`.
+A handler can have many queues, and its served seconds change with every batch. In a single heap, a handler with a
+hundred queues would need a hundred keys updated each time. So each handler has a heap of its own queues, ordered
+without served seconds, and only the first of these queues enters the top-level heap.
+
+Keys are not updated in place. `best` examines each key when it reaches the top:
+
+- When a queue's position changes, the caller gives the queue a new `key_version` and pushes a new key. A key with any
+  other version is discarded.
+- A key with outdated served seconds is corrected and sorted in again. This can wait until then because served seconds
+  normally grow, so such a key reaches the top too early rather than too late.
 """
 
 from __future__ import annotations
@@ -26,9 +32,10 @@ QUEUED_AT_S: Final = 2  # when the queue's next task was queued
 VERSION: Final = 3
 QUEUE: Final = 4
 
-HandlerKey = tuple[int, float, int, HandlerQueue]  # the same without served seconds, for the queues of one handler
-_HANDLER_VERSION: Final = 2
-_HANDLER_QUEUE: Final = 3
+# A key in a handler's own heap has the same fields, without served seconds.
+HandlerKey = tuple[int, float, int, HandlerQueue]
+_VERSION_INDEX: Final = 2
+_QUEUE_INDEX: Final = 3
 
 
 class FairHeap:
@@ -36,7 +43,7 @@ class FairHeap:
 
     def __init__(self, served_s: Mapping[str, float]) -> None:
         self._served_s = served_s
-        self._top: list[QueueKey] = []  # each handler's first queue, plus stale keys
+        self._top: list[QueueKey] = []  # the key of each handler's first queue, plus keys not yet discarded
         self._by_handler: dict[str, list[HandlerKey]] = {}
 
     def push(self, level: int, queued_at_s: float, version: int, queue: HandlerQueue) -> None:
@@ -45,7 +52,7 @@ class FairHeap:
         if handler_heap is None:
             handler_heap = self._by_handler[queue.handler] = []
         heappush(handler_heap, (level, queued_at_s, version, queue))
-        if handler_heap[0][_HANDLER_VERSION] == version:
+        if handler_heap[0][_VERSION_INDEX] == version:
             heappush(self._top, (level, self._served_s[queue.handler], queued_at_s, version, queue))
 
     def best(self, is_eligible: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
@@ -74,7 +81,7 @@ class FairHeap:
         Each `LaneQueue` counts versions separately. If the queue moves to another one, its new version could equal
         that of a key left behind here, which would make that key valid again.
         """
-        handler_heap = [key for key in self._by_handler.get(queue.handler, ()) if key[_HANDLER_QUEUE] is not queue]
+        handler_heap = [key for key in self._by_handler.get(queue.handler, ()) if key[_QUEUE_INDEX] is not queue]
         heapify(handler_heap)
         self._by_handler[queue.handler] = handler_heap
         self._top = [key for key in self._top if key[QUEUE] is not queue]
@@ -90,9 +97,9 @@ class FairHeap:
             self.push(level, queued_at_s, version, queue)
 
     def _promote(self, handler: str) -> None:
-        """Push the handler's first queue onto the top-level heap."""
+        """Push the first valid key of the handler's own heap onto the top-level heap."""
         handler_heap = self._by_handler.get(handler)
-        while handler_heap and handler_heap[0][_HANDLER_VERSION] != handler_heap[0][_HANDLER_QUEUE].key_version:
+        while handler_heap and handler_heap[0][_VERSION_INDEX] != handler_heap[0][_QUEUE_INDEX].key_version:
             heappop(handler_heap)
         if handler_heap:
             level, queued_at_s, version, queue = handler_heap[0]

@@ -1,18 +1,14 @@
-"""The queued tasks of one handler and kind: a FIFO for each of the four priority levels, with aging.
+"""A priority queue for the tasks of one handler (task function), from which tasks are taken many at a time.
 
-A *kind* is a named subset of a handler's tasks. Level 0 is the highest priority, and *aging* moves a task up one level
-for every `age_s` that it waits. Tasks leave the queue in *batches*. A batch is a list of tasks that is sent to a
-*runner* (a worker process) in one message.
+There is a FIFO for each of the four priority *levels*, with 0 as the highest. So that low priorities do not starve, a
+task counts as one level higher for every `age_s` that it has waited. Each FIFO has its oldest task in front, so `head`
+finds the next task by comparing only those four.
 
-An ordinary handler is still called once per task. A *batch handler* instead receives the whole batch in a single call.
-Its queue may therefore hold tasks back until there are enough to fill a batch, which is called *gathering*.
+`take` removes a *batch*: a list of tasks that is sent to a worker process in one message. The FIFOs hold chunks of
+tasks that arrived together, so taking a batch is a slice and has no cost per task.
 
-An attempt is *lost* if it ended without an outcome for that particular task, for example because the process crashed or
-the call of a batch handler failed as a whole. Such a task may be the cause, so it can be *isolated*: put in a separate
-queue, marked `alone`, where it affects fewer other tasks.
-
-Tasks are stored in chunks that arrived together, so taking a batch is a slice and has no cost per task. Only the heads
-of the four levels are compared, because each level has its oldest task in front.
+Most handlers are then called once per task. A *batch handler* instead receives the whole batch in a single call, so its
+queue may hold tasks back until there are enough to fill one. This wait is called *gathering*.
 """
 
 from __future__ import annotations
@@ -25,7 +21,7 @@ from operator import itemgetter
 from quorate.executor.handlers.batch import Batch, size_after
 from quorate.executor.task import Form, Lane, Level, Task
 
-BATCH_BYTES_MAX = 1_000_000  # argument bytes per batch; keeps frames and runner buffers small
+BATCH_BYTES_MAX = 1_000_000  # argument bytes per batch; keeps frames and worker buffers small
 CALL_BYTES_MAX = 8_000_000  # the same for one call of a batch handler; half of the frame size limit
 CHUNK_TASKS_MAX = 4_096  # bounds the memory that a chunk retains for tasks that were already taken
 SAME_MOMENT_S = 0.001  # tasks that are offered within this interval share a chunk and its timestamp
@@ -46,21 +42,23 @@ class Chunk:
 
 @dataclass(slots=True, eq=False)
 class HandlerQueue:
-    """The queue of one handler and kind. Its `LaneQueue` maintains `key_version` and the flags.
+    """The queue of one handler and `kind`, which is a named subset of the handler's tasks.
+
+    The queue itself stores the tasks. Most other attributes are scheduling state that its callers maintain.
 
     Attributes:
-        alone: This queue holds isolated tasks. Those of an ordinary handler each get a process to themselves. Those of
-            a batch handler run in smaller batches.
-        form: The type of runner that takes the tasks.
+        alone: This queue isolates tasks that may have crashed a process or failed a whole batch. Each gets a process to
+            itself or, for a batch handler, runs in a smaller batch.
+        form: The type of worker that takes the tasks.
         lane: The class of its tasks: short or long, and CPU-bound or I/O-bound.
-        is_unknown: Too few runs have been measured to rule out that the tasks are long.
+        is_unknown: The tasks' run time is unknown, because too few runs have been measured. They may be long.
         is_blocked: The handler is paused or at a limit, so the queue is skipped.
         queued: Number of tasks in all levels.
         key_version: Version of its current entry in the heap that orders the lane's queues, or 0 if it has none.
-        running: Number of its tasks that have been sent to runners and have not ended. Tasks in `Form.PROCESS` runners
+        running: Number of its tasks that have been sent to workers and have not ended. Tasks in `Form.PROCESS` workers
             are not counted.
         limit: The adaptive concurrency limit for `running`.
-        batches: Number of its batches in runners of any form.
+        batches: Number of its batches in workers of any form.
         last_used_at_s: When it was last used. A queue that stays empty and unused is removed.
         batching: The size and wait time of a batch handler's calls, or `None` for other handlers.
         is_gathering: Its tasks are waiting for their batch to fill. `gather` updates this flag.
@@ -119,9 +117,9 @@ class HandlerQueue:
 
     @property
     def stored_s(self) -> float:
-        """The earliest `Task.stored_s` among the first tasks of the levels, or 0 if it is unknown.
+        """When the oldest task was stored, before it reached this executor and queue, or 0 if that is unknown.
 
-        That is when a task was first stored, outside the executor. `queued_at_s` is when it entered this queue.
+        Only the first task of each level is considered.
         """
         heads = (chunks[0].tasks[chunks[0].next_index].stored_s for chunks in self.levels if chunks)
         return min(filter(None, heads), default=0.0)
@@ -134,7 +132,7 @@ class HandlerQueue:
         return min(chunks[0].queued_at_s for chunks in self.levels if chunks) + self.batching.wait_s
 
     def gather(self, now: float) -> None:
-        """Update `is_gathering` for the current time."""
+        """Set `is_gathering` to whether the tasks must still wait for their batch to fill."""
         self.is_gathering = now < self.gathers_until_s
 
     def take(self, level: int, tasks_max: int) -> tuple[list[Task], float]:
@@ -160,8 +158,8 @@ class HandlerQueue:
     def _take_call(self, batching: Batch, level: int) -> list[Task]:
         """Take the tasks for one call of a batch handler: first from `level`, and then from the other levels."""
         first = self.levels[level][0]
-        # `size_after` is the largest batch that a task may join, which shrinks with its lost attempts. Start with the
-        # size that the first task allows.
+        # A task with lost attempts may be what broke its earlier batches, so `size_after` limits it to a smaller one:
+        # for example 100 tasks at first, then 10, then 1. Start with the size that the first task allows.
         size = size_after(batching, lost_attempts(first.tasks[first.next_index]))
         tasks: list[Task] = []
         for chunks in (self.levels[level], *self.levels):
@@ -222,7 +220,10 @@ class HandlerQueue:
 
 
 def lost_attempts(task: Task) -> int:
-    """Return the number of the task's earlier attempts that were lost, as opposed to reporting a failure."""
+    """Return how many of the task's earlier attempts ended without an outcome for this particular task.
+
+    An attempt is lost when its process crashes, for example, or when the call of a batch handler fails as a whole.
+    """
     # `answered` is the number of earlier attempts that reported a failure.
     return task.attempt - 1 - task.answered
 

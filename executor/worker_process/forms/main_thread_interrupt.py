@@ -1,9 +1,11 @@
 """Interrupts the task on the main thread: with a timer at its timeout, or with a signal when it is cancelled.
 
-An *interrupt* raises `TimeLimitExceeded` or `TaskCancelled` inside the task. Tasks are identified by a positive
-*number*, and 0 means no task. Python runs signal handlers on the main thread, between bytecodes or in an interrupted
-system call. A signal handler can therefore check which task is running, so a late signal never interrupts another task.
-The exception is raised at most once; if the task swallows it, the node kills the process.
+An *interrupt* raises an exception inside the task, from a signal handler: `TimeLimitExceeded` on SIGALRM, or
+`TaskCancelled` on SIGUSR1. It is raised at most once; if the task swallows it, the node kills the process.
+
+A signal may arrive after its task has ended, and must not interrupt the next one. So every timeout and cancellation
+records the number of its task, and the signal handler compares that with the number of the running task. This is safe
+because Python runs signal handlers on the main thread, which cannot switch tasks meanwhile.
 
 Two kinds of task are treated differently:
 
@@ -36,7 +38,7 @@ INTERRUPTED = (*INTERRUPTS, ForeignError)  # the exceptions with which an interr
 
 
 class MainThreadInterrupt:
-    """The interrupt state of the main thread.
+    """The interrupt state of the main thread. Task numbers are positive, and 0 means no task.
 
     Attributes:
         running: The number of the task that can be interrupted now, or 0. Only the main thread writes it.
@@ -51,11 +53,11 @@ class MainThreadInterrupt:
         self.why: Interrupt = TaskCancelled
         self.is_timer_set = False
         self._deadline_s = math.inf
-        self._deadline_task = 0  # the number of the task that was running at the last `set_timeout`
-        self._cancelled = 0  # the number of the task for which `cancel` last sent SIGUSR1
+        self._armed_number = 0  # the task to which `_deadline_s` and `_foreign_interrupt` apply; see `set_timeout`
+        self._cancelled_number = 0  # the task for which `cancel` last sent SIGUSR1
         self._foreign_interrupt: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
-        self._coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None = None
-        self._main = threading.main_thread().ident or 0
+        self._loop_and_task: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None = None
+        self._main_thread_id = threading.main_thread().ident or 0
         signal.signal(signal.SIGALRM, self._on_timer)
         signal.signal(signal.SIGUSR1, self._on_cancel)
 
@@ -66,8 +68,8 @@ class MainThreadInterrupt:
         if self._foreign_interrupt is not None:
             self._interrupt_foreign(TaskCancelled)
         else:
-            self._cancelled = number
-            signal.pthread_kill(self._main, signal.SIGUSR1)
+            self._cancelled_number = number
+            signal.pthread_kill(self._main_thread_id, signal.SIGUSR1)
 
     @property
     def has_foreign_deadline(self) -> bool:
@@ -76,20 +78,22 @@ class MainThreadInterrupt:
 
     def tick(self, now_s: float) -> None:
         """Interrupt the running foreign handler if its deadline has passed."""
-        if self.has_foreign_deadline and now_s >= self._deadline_s and self.running == self._deadline_task:
+        if self.has_foreign_deadline and now_s >= self._deadline_s and self.running == self._armed_number:
             self._interrupt_foreign(TimeLimitExceeded)
 
     def _interrupt_foreign(self, why: Interrupt) -> None:
-        if self._foreign_interrupt is not None and self.interrupted != self._deadline_task:
-            self.why, self.interrupted = why, self._deadline_task
-            self._foreign_interrupt(self._main)
+        """Call the foreign handler's interrupt function, unless its task has already been interrupted."""
+        if self._foreign_interrupt is not None and self.interrupted != self._armed_number:
+            self.why, self.interrupted = why, self._armed_number
+            self._foreign_interrupt(self._main_thread_id)
 
     def set_timeout(self, timeout_s: float | None, foreign: Callable[[int], None] | None = None) -> None:
         """Set or clear the running task's timeout. `foreign` is the interrupt function of a foreign handler.
 
-        Consecutive short tasks share one timer, which is set again only after it fires or for an earlier deadline.
+        Consecutive short tasks share one timer. A timer that will fire before the new deadline is left running, and
+        `_on_timer` then sets it again for the remaining time.
         """
-        self._deadline_task, self._foreign_interrupt = self.running, foreign
+        self._armed_number, self._foreign_interrupt = self.running, foreign
         if foreign is not None:
             self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
             return
@@ -109,7 +113,7 @@ class MainThreadInterrupt:
 
     def attach(self, coroutine: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None) -> None:
         """Set the asyncio task that an interrupt cancels first, or clear it with `None`."""
-        self._coroutine = coroutine
+        self._loop_and_task = coroutine
 
     def close(self) -> None:
         """Disable interrupts in a process that a handler has forked."""
@@ -117,14 +121,14 @@ class MainThreadInterrupt:
         self.is_timer_set = False
 
     def _on_cancel(self, signal_number: int, frame: FrameType | None) -> None:
-        if self.running and self.running == self._cancelled:
+        if self.running and self.running == self._cancelled_number:
             self._interrupt(TaskCancelled)
 
     def _on_timer(self, signal_number: int, frame: FrameType | None) -> None:
         """Interrupt the task at its deadline. If the timer was set for an earlier task, set it again."""
         self.is_timer_set = False
-        if not self.running or self.running != self._deadline_task or self._deadline_s == math.inf:
-            return  # a task that has just started sets the timer itself
+        if not self.running or self.running != self._armed_number or self._deadline_s == math.inf:
+            return  # no deadline applies; a task that has yet to call `set_timeout` will set the timer there
         remaining_s = self._deadline_s - time.monotonic()
         if remaining_s > 0:
             self._set_timer(remaining_s)
@@ -135,11 +139,11 @@ class MainThreadInterrupt:
         """Raise the interrupt. A coroutine is only cancelled at first, and the timer calls this again if needed."""
         if self.interrupted != self.running:
             self.interrupted, self.why = self.running, why
-            if self._coroutine is not None:
-                loop, task = self._coroutine
+            if self._loop_and_task is not None:
+                loop, task = self._loop_and_task
                 loop.call_soon_threadsafe(task.cancel)
                 self._deadline_s = time.monotonic() + COROUTINE_GRACE_S
                 self._set_timer(COROUTINE_GRACE_S)
                 return
-        self.running = 0
+        self.running = 0  # so that no further signal interrupts this task
         raise self.why
