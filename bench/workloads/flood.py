@@ -1,7 +1,9 @@
 """Evaluates how a flood of long tasks affects short tasks, from the events that the handlers recorded.
 
-A wait runs from the submit call to the start of the handler. The progress of long tasks includes fractions of running
-tasks, so that windows of a few seconds can be compared.
+`read_flood` turns the events of one run into a `Flood`, which answers two questions:
+
+- How long did the short tasks wait, from the submit call to the start of the handler? See `Flood.waits_s`.
+- How much did the short tasks slow down the long ones? See `throughput_kept`.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from bench.harness.task_events import Event, EventRecord
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Flood:
-    """One run. Times in seconds since just before the flood was submitted."""
+    """The short and long tasks of one run. Times are in seconds since just before the flood was submitted."""
 
     shorts: Sequence[tuple[float, float]]  # (submit time, wait), ordered by submit time
     longs: Sequence[tuple[float, float | None]]  # (start, end), where the end is None if the task is unfinished
@@ -36,39 +38,44 @@ class Flood:
 def read_flood(
     records: Iterable[EventRecord], *, shorts: Sequence[int], longs: int, began_ns: int, ended_ns: int
 ) -> Flood:
-    """Build a run from the short tasks' submit times and the number of long tasks. Only first starts count."""
-    # The time of each first event, by (event, task). A short task is identified by its submit time in ns, and a long
-    # one by its sequence number.
-    first: dict[tuple[Event, int], int] = {}
+    """Build a `Flood` from recorded events. If a task started more than once, only its first start counts.
+
+    `shorts` has the submit time of each short task in ns, and `longs` is the number of long tasks submitted.
+    """
+    # When each (event, task) first occurred. A short task is identified by its submit time, and a long task by its
+    # sequence number.
+    first_ns: dict[tuple[Event, int], int] = {}
     for record in records:
         if record.at_ns <= ended_ns:
-            first.setdefault((record.event, record.number), record.at_ns)
+            first_ns.setdefault((record.event, record.number), record.at_ns)
 
     def elapsed_s(at_ns: int) -> float:
         """Convert a monotonic time in ns to seconds since the start of the run."""
         return (at_ns - began_ns) / 1e9
 
-    ends = {number: elapsed_s(at_ns) for (event, number), at_ns in first.items() if event is Event.LONG_ENDED}
+    def wait_s(submitted_ns: int) -> float:
+        started_ns = first_ns.get((Event.SHORT_STARTED, submitted_ns), ended_ns)
+        return (started_ns - submitted_ns) / 1e9
+
+    def times_by_task(wanted: Event) -> dict[int, float]:
+        return {number: elapsed_s(at_ns) for (event, number), at_ns in first_ns.items() if event is wanted}
+
+    long_ends = times_by_task(Event.LONG_ENDED)
+    long_starts = times_by_task(Event.LONG_STARTED)
     return Flood(
-        shorts=[
-            (elapsed_s(submitted_ns), (first.get((Event.SHORT_STARTED, submitted_ns), ended_ns) - submitted_ns) / 1e9)
-            for submitted_ns in sorted(shorts)
-        ],
-        longs=sorted(
-            (elapsed_s(at_ns), ends.get(number))
-            for (event, number), at_ns in first.items()
-            if event is Event.LONG_STARTED
-        ),
+        shorts=[(elapsed_s(submitted_ns), wait_s(submitted_ns)) for submitted_ns in sorted(shorts)],
+        longs=sorted((start, long_ends.get(number)) for number, start in long_starts.items()),
         longs_submitted=longs,
-        not_started=sum((Event.SHORT_STARTED, submitted_ns) not in first for submitted_ns in shorts),
+        not_started=sum((Event.SHORT_STARTED, submitted_ns) not in first_ns for submitted_ns in shorts),
         ended=elapsed_s(ended_ns),
     )
 
 
 def long_work(flood: Flood, until: float, *, typical_s: float) -> float:
-    """Return how many long tasks were completed by `until`, including fractions of those still running.
+    """Return the number of long tasks completed by `until`, where a task that is halfway done counts as 0.5.
 
-    An unfinished task is assumed to take the mean time of the finished ones, but at least `typical_s`.
+    Counting fractions makes periods of a few seconds comparable. A task that is running at `until` is assumed to take
+    the longest of three times: `typical_s`, the mean of the finished tasks, and its own duration if that is known.
     """
     durations = [end - start for start, end in flood.longs if end is not None]
     mean_s = max(typical_s, sum(durations) / len(durations) if durations else 0.0)

@@ -1,8 +1,8 @@
 """The outbox table: its SQL, the conversion between tasks and rows, and the retry policy.
 
 An application writes a task as a row of this table, in its own transaction. A *relay* (`relay.py`) later submits the
-task, and deletes the row once the cluster has stored it. The task's key (its ID) is saved in the row before the submit,
-so if the relay dies before the delete, the repeated submit is the same task.
+task, and deletes the row once the cluster has stored it. If the relay dies before the delete, the row is submitted
+again. That creates no second task, because the task's ID (`task_key`) is saved in the row before the first submit.
 
 A task's delay and expiry are stored as wall-clock times. They therefore count from when the row was written, however
 late the relay runs.
@@ -10,7 +10,8 @@ late the relay runs.
 The column `try_ms` is the earliest time at which a relay may submit the row. 0 means immediately, and NULL means that
 the relay has given up. The index on `try_ms` keeps abandoned and postponed rows from slowing down the others.
 
-Tasks that share an *order key* must be submitted in the order in which they were written. Row IDs sort in that order.
+Tasks with the same `order_key` option, such as a customer number, must be submitted in the order in which they were
+written. Row IDs sort in that order.
 """
 
 from __future__ import annotations
@@ -44,11 +45,12 @@ ROW_LOCK_CLAUSE = " FOR UPDATE SKIP LOCKED"  # appended to `select_sizes` and `s
 
 ORDER_KEY_PATTERN = '%"order_key":%'  # for `select_with_order_key`: matches options that have an order key
 
-# The column `options` is a JSON object. The time options are stored in it as the absolute times `at_ms` and
-# `expires_ms`. Every other option is stored only if it differs from its default.
+# The column `options` is a JSON object. These options are converted to the absolute times `at_ms` and `expires_ms`.
 _TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
+# The remaining options are stored unchanged, but only if they differ from these defaults.
 _OPTION_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIME_OPTIONS}
-# The other fields of `NewTask` that are stored in `options`. `unsure` lists argument names that resemble options.
+# The other names in `options` that are passed on to `NewTask`. `unsure` lists the keyword arguments that look like
+# misspelled task options, so that the node can check them against the handler's parameters.
 _OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata"}
 _TABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 
@@ -145,11 +147,11 @@ class RowUpdate(NamedTuple):
 
 
 def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, after: str = "") -> dict[str, Any]:
-    """Return the parameters of `OutboxTable.insert`.
+    """Convert a task to the parameters of `OutboxTable.insert`.
 
     The row's ID consists of the time, `index` (the task's position among those written together) and `random_bits`
-    (48 bits that those tasks share). `after` is the ID of an existing row. The new ID sorts after it, even if a machine
-    with a faster clock wrote that row.
+    (48 bits that those tasks share). For tasks with an order key, pass the newest ID in the table as `after`. The new
+    ID then sorts last, even if a machine with a faster clock wrote the newest row.
 
     Raises `Refused` for errors that can be detected without a node, while the application can still handle them.
     """
@@ -191,13 +193,17 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
     if options is None:
         return RowUpdate(None, row.refusals + 1, f"the options of this row cannot be read: {row.options[:80]!r}")
     expires_ms = options.pop("expires_ms", 0)
+    # An option that this relay does not know also means that a newer version wrote the row.
     if row.format > FORMAT or options.keys() - _OPTION_DEFAULTS.keys() - _OTHER_FIELDS:
         return RowUpdate(
             int(now_ms) + NEWER_FORMAT_RETRY_MS, row.refusals, "written by a newer version: upgrade the relay"
         )
-    if expires_ms:  # an expired task is submitted too, so that the cluster records it as expired
-        # `expires_s` counts from the submit or a later due time, and must be positive because 0 means no expiry.
-        left_ms = expires_ms - max(now_ms, options.get("at_ms", 0))
+    if expires_ms:
+        # Convert the expiry time back to a duration, which starts when the task is due.
+        due_ms = max(now_ms, options.get("at_ms", 0))
+        left_ms = expires_ms - due_ms
+        # An expired task is submitted too, so that the cluster records it as expired. It gets a tiny duration, because
+        # 0 means no expiry.
         options["expires_s"] = max(left_ms, 0.001) / 1000
     return NewTask(handler=row.handler, arguments=row.arguments, key=row.task_key or 0, **options)
 
@@ -212,7 +218,7 @@ def update_after_submit(answer: Submitted, refusals: int, now_ms: float) -> RowU
     """Return the row's new values after a failed submit, or None if the task is stored and the row can be deleted."""
     if answer.error is None:
         return None
-    # `PREDECESSOR_FAILED` means that an earlier task with the same order key failed. That is no refusal of this task.
+    # If an earlier task with the same order key failed, this task is not at fault. Retry without counting a refusal.
     code = "unavailable" if answer.error == PREDECESSOR_FAILED else answer.code
     match code:
         case "unavailable":

@@ -1,12 +1,16 @@
 """Tracks one handler's running tasks against its concurrency and rate limits.
 
-Tasks are sent to worker processes in batches. A batch in a `Form.PROCESS` worker counts once, because its tasks run one
-at a time. In workers for I/O-bound tasks, each task counts. The operator's limit and the handler's declared limit
-always apply. Each queue also has an adaptive limit (`queue.limit`), which protects remote services and does not apply
-to `Form.PROCESS`.
+The scheduler asks `free` how many tasks may start, and sends them to a worker in one message, called a *batch*. It
+reports the batch with `began`, and the finished tasks with `ended`.
 
-The rate limit is a token bucket that holds a tenth of a second's tokens, but at least one. A *batch handler*
-(`queue.batching`) runs many tasks in one call, which takes one token.
+How a batch counts against the concurrency limit depends on the type of worker, its `Form`:
+
+- A `Form.PROCESS` worker runs the tasks one at a time, so the whole batch counts as one.
+- The other forms are for I/O-bound tasks, and each task counts. These tasks must also stay within their queue's
+  adaptive limit (`queue.limit`), which protects remote services.
+
+The rate limit is a token bucket that holds a tenth of a second's tokens, but at least one. Each call of the handler
+takes one token. That is normally one call per task, but if `queue.batching` is set, one call takes the whole batch.
 """
 
 from __future__ import annotations
@@ -26,7 +30,8 @@ class HandlerUse:
     Attributes:
         limit: The lower of the operator's and the declared concurrency limit.
         has_blocked_queue: At least one of its queues has been set aside until the handler may start tasks again.
-        rate: Task starts per second, or `None` without a rate limit.
+        running: The usage that counts against `limit`.
+        rate: Calls per second, or `None` without a rate limit.
         refilled_at_s: When tokens were last added, or 0 if never.
         queues: The handler's queues. Subsets of its tasks that are measured separately each have their own.
     """
@@ -46,8 +51,10 @@ class HandlerUse:
         """Return how many more tasks of this queue may start now."""
         if self.is_paused or (self.rate is not None and self.tokens < 1):
             return 0
-        # A batch handler waits while it gathers tasks for its next call. A failed call is retried as many small calls,
-        # in a queue with `alone` set. Those start only while no other is running, so that they cannot take all slots.
+        # A handler that takes a whole batch per call has two more reasons to wait:
+        # - `is_gathering`: the next batch is not full yet.
+        # - `alone`: this queue retries the tasks of a failed call in many small batches. Only one of these batches may
+        #   run at a time, so that they cannot occupy all workers.
         if queue.batching is not None and (queue.is_gathering or (queue.alone and queue.batches)):
             return 0
         if queue.form is Form.PROCESS:
@@ -56,7 +63,7 @@ class HandlerUse:
 
     @property
     def is_refilling(self) -> bool:
-        """Whether it has a rate bucket that is not full yet."""
+        """Whether the handler has a rate limit whose token bucket is not full yet."""
         return self.rate is not None and self.rate > 0 and self.tokens < max(1.0, self.rate * BURST_S)
 
     def fill(self, now: float) -> None:

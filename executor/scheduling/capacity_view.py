@@ -1,18 +1,15 @@
 """The scheduler's side of admission control, for callers that keep the backlog of tasks outside the executor.
 
-Such a caller asks a `Capacity` object how many more tasks of a handler could start now. That number is called the
-*room*. This module does three things to support it:
+Such a caller hands a task to the executor only when the task can start soon. It asks a `Capacity` object for the
+*room*: how many more tasks of a handler could start now. `CapacityView` supports this in three ways:
 
-- It provides the inputs of `Capacity`. A `Snapshot` has the current counts of tasks and slots. A `Profile` says how the
-  tasks of one handler and *kind* (an optional name for a subset of its tasks) are scheduled.
-- It tells each *pool*, a group of equivalent workers (*runners*), how many tasks wait outside, so that it can grow.
-- It withdraws *surplus* tasks, which were admitted but cannot start soon after all, so that the caller gets them back.
+1. `snapshot` and `profile` provide the inputs from which `Capacity` calculates the room.
+2. `update_outside_backlogs` tells each *pool*, a group of equivalent workers, how many tasks the caller is holding
+   back. The pool cannot see those tasks, but may need to grow for them.
+3. `take_surplus` gives tasks back to the caller if they were admitted but cannot start soon after all.
 
-Tasks are classified into four *lanes*: CPU-bound or I/O-bound, and short or long. `Labels` learns the lane from
-measured runs. Until there are enough of those, the tasks are *unknown*.
-
-A *load* is the share of worker slots that running tasks occupy. A *batch handler* takes many tasks in one call. A rate
-limit is a token bucket, from which each start takes one token.
+Tasks are queued by handler and *kind*, an optional name for a subset of the handler's tasks. Each queue belongs to one
+of four *lanes*: CPU-bound or I/O-bound, and short or long. `Labels` learns the lane from measured runs.
 
 Any thread may call `profile`, which changes nothing and only looks up single values that change slowly. The other
 methods run in the executor's main loop.
@@ -37,7 +34,7 @@ from quorate.executor.task import Form, Lane, Task
 
 SURPLUS_S = 0.25  # a queue that has more tasks than room for this long gives the surplus back
 SURPLUS_FACTOR = 2  # the room of short tasks is an estimate, so their queue may exceed it by this factor
-FAILED_STARTS_MAX = 3  # after this many failed runner starts in a row, a pool without a ready runner has no room
+FAILED_STARTS_MAX = 3  # after this many failed worker starts in a row, a pool without a ready worker has no room
 TOKEN_WAIT_S_MIN = 0.005
 
 
@@ -67,8 +64,7 @@ class CapacityView:
         if declared is None or pool is None:
             return Profile(handler_kind, None, Lane.CPU_SHORT, is_blocked=True)
         lane = labels.lane(handler, kind) if queue is None else queue.lane
-        # Collect the concurrency limits that apply, each with the key under which `Snapshot.loads` counts its use. That
-        # key is the name for a handler, a tuple of one element for a lane, and `(handler, kind)` for a queue.
+        # Each entry is `(key, limit)`. `Capacity` compares the limit with the current usage in `Snapshot.loads[key]`.
         concurrency_limits: list[tuple[Hashable, int]] = []
         if declared.max_running is not None:
             concurrency_limits.append((handler, declared.max_running))
@@ -77,7 +73,8 @@ class CapacityView:
         if limits.lanes and lane in limits.lanes:
             concurrency_limits.append(((lane,), limits.lanes[lane]))
         if queue is not None and queue.limit != UNLIMITED and pool.form is not Form.PROCESS:
-            concurrency_limits.append((handler_kind, queue.limit))  # the adaptive limit of I/O tasks
+            # The queue's adaptive limit applies only to workers for I/O-bound tasks, which are all the other forms.
+            concurrency_limits.append((handler_kind, queue.limit))
         rate = backlog.rates.get(handler)
         batch = declared.batch
         return Profile(
@@ -105,16 +102,17 @@ class CapacityView:
             handler_kind = queue.handler, queue.kind
             if queue.alone:  # tasks that run in isolation, because they may have crashed a worker
                 isolated.append(handler_kind)
-            elif queue.batching is None:
+            elif queue.batching is None:  # an ordinary handler, which takes one task per call
                 queued.append((handler_kind, queue.queued))
-            elif queue.is_gathering:  # a batch handler's tasks that wait for their batch to fill
+            elif queue.is_gathering:  # a batch handler that is waiting for enough tasks to fill a call
                 gathering[handler_kind] = queue.queued
             else:
                 # Round a batch handler's queue up to whole batches. A partial last batch would look like room even when
                 # no slot is free, so the caller would keep adding tasks and the queue would never run empty.
                 padding = -queue.queued % queue.batching.size
                 queued.append((handler_kind, queue.queued + padding))
-        # `Capacity` admits tasks that can start within `HORIZON_S`, so include the tokens that arrive by then.
+        # A rate limit is a token bucket, with one token per start. `Capacity` admits tasks that can start within
+        # `HORIZON_S`, so include the tokens that arrive by then.
         tokens = {}
         for name, rate in backlog.rates.items():
             if (usage := backlog.usage_by_handler.get(name)) is not None:
@@ -167,37 +165,39 @@ class CapacityView:
         surplus: list[Task] = []
         for queue in queues:
             if queue.alone:
-                # Keep isolated tasks unless they cannot start at all, as during a pause. Their profile describes the
-                # handler's usual pool, not the one that runs them. If they were withdrawn, the caller would see room in
-                # the usual pool and offer them again immediately.
+                # Isolated tasks do not run in the handler's usual pool, but `Capacity` reports the room of that pool.
+                # The caller would therefore offer withdrawn tasks again immediately. Keep them unless they cannot start
+                # at all, as during a pause.
                 room = 0 if self.profile(queue.handler, queue.kind).is_blocked else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
                 capacity.reserve(queue.handler, queue.kind, min(room, queue.queued))
+            # Only tasks that are known to be short may exceed the room. `is_unknown` means too few measured runs.
             tasks_max = room if queue.lane.is_long or queue.is_unknown else room * SURPLUS_FACTOR
             if queue.queued <= tasks_max:
                 continue
-            too_long_since_s = self._surplus_since_s[queue] = previous_since_s.get(queue, now)
-            _, next_queued_at_s, _ = queue.head(now, age_s=math.inf)
+            surplus_since_s = previous_since_s.get(queue, now)
+            self._surplus_since_s[queue] = surplus_since_s
+            _, head_queued_at_s, _ = queue.head(now, age_s=math.inf)  # the next task, ignoring priority aging
             # The next task must also have waited for `SURPLUS_S`, so that a queue that moves quickly keeps its tasks.
-            if now - max(too_long_since_s, next_queued_at_s) >= SURPLUS_S:
+            if now - max(surplus_since_s, head_queued_at_s) >= SURPLUS_S:
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
 
     def _empty_queues_snapshot(self) -> Snapshot:
         """Return a snapshot without the queued tasks, for deciding how many of them may stay.
 
-        It ignores obstacles that soon pass: runners that are still starting, short tasks that are running, and the wait
+        It ignores obstacles that soon pass: workers that are still starting, short tasks that are running, and the wait
         for a rate limit's next token.
         """
         snapshot = self.snapshot(is_accepting=True)
         pools: dict[Hashable, PoolState] = {}
         for pool in self._backlog.pools.values():
             state = pools[pool] = _pool_state(pool)
-            # Count a working local pool at its full size, as if all its runners had started.
+            # Count a working local pool at its full size, as if all its workers had started.
             if state.slots and not pool.source.is_remote:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)
-        # Ignore the running short tasks. Their load is the one that is stored under the pool as its key.
+        # `loads[pool]` is the pool's usage by short tasks, so leave those entries out.
         loads = {key: load for key, load in snapshot.loads.items() if key not in pools}
         # Assume that at least one token is available, unless the rate is 0.
         rates = self._backlog.rates
@@ -206,7 +206,10 @@ class CapacityView:
 
 
 def _pool_state(pool: Pool) -> PoolState:
-    """Describe a pool for a snapshot, counting only the slots that tasks can actually use."""
+    """Describe a pool for a snapshot, counting only the slots that tasks can actually use.
+
+    A *runner* is one of the pool's workers, and a *slot* runs one task at a time. `PoolState` documents the fields.
+    """
     ready_slots = 0  # all slots of the runners that are ready
     leaving_slots = 0  # the occupied slots of the runners that are being stopped
     for runner in pool.runners.values():
@@ -218,7 +221,7 @@ def _pool_state(pool: Pool) -> PoolState:
     # A pool that is still starting its first runner reports its full size.
     is_starting = not ready_slots and not pool.source.is_remote and pool.failed_starts < FAILED_STARTS_MAX
     if ready_slots:
-        # Count only the slots that have a runner. Leave out the `lent` ones, whose tasks are waiting for other tasks.
+        # Count only the slots that have a runner. Subtract the `lent` slots, whose tasks are waiting for other tasks.
         slots = max(0, min(slots, ready_slots + leaving_slots - pool.lent))
     elif not is_starting:
         slots = 0  # no runner is ready, and none is expected soon

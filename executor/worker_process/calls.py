@@ -1,17 +1,18 @@
 """Resolves a task to a function call, and converts the call's return value or exception to a result.
 
-`CallResolver.find` caches the lookup for each handler and kind. A call that cannot be made, because of an unknown name
-or undecodable arguments for example, raises `InvalidCall` with a message for the submitter.
+A task arrives with the name of a function and encoded arguments. The worker then takes three steps:
 
-A task names its function, which is one of the following:
+1. `CallResolver.find` looks up the name, and returns the function wrapped in a `HandlerCall`.
+2. The `HandlerCall` decodes the arguments for the function.
+3. After the function has run, `result_bytes` encodes its return value, or `describe_failure` describes its exception.
+
+An unknown name or undecodable arguments raise `InvalidCall`, with a message for the submitter.
+
+The name refers to one of the following:
 
 - A *handler*, which was loaded when the worker started. A *foreign* handler is in another language, such as Java or C.
-- A handler's *check*, which tells whether a task's effect has already happened.
-- A *submitted function*, which was passed to `Executor.submit` and need not be declared with `@handler`. The node
-  *announces* its module to the worker before it sends the task.
-
-A task may also have a *kind*, which names a subset of the handler's tasks whose run times are measured separately. A
-`Fault` holds the facts about a failure that the retry policy needs.
+- A handler's *check*, which reports whether a task's side effect has already happened.
+- A *submitted function*, which was passed to `Executor.submit` and need not be declared with `@handler`.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ from quorate.executor.worker_process.task_context import TaskContext
 
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
-CACHED_CALLS_MAX = 10_000  # bounds the cache, because submitters can choose any kind
+CACHED_CALLS_MAX = 10_000  # bounds `CallResolver`'s cache, whose keys include text that submitters choose
 NO_ARGUMENTS = encode_arguments((), {})
 CLASSES_MAX = 16  # class names reported per error
 _NO_RETRY = Fault(is_final=True)  # for a call that cannot be made
@@ -75,7 +76,7 @@ class UnfinishedWork(InvalidCall):
 
 
 class HandlerCall:
-    """The state that all tasks with the same handler and kind share.
+    """A function, prepared once so that it can be called for many tasks.
 
     Attributes:
         interrupt_foreign: Stops a foreign handler, in which no Python exception can be raised. It is `None` for
@@ -97,7 +98,7 @@ class HandlerCall:
         self.sampler = TimingSampler()
         self.types = ParameterTypes(registered)
         self._context_index = _context_position(registered)
-        self._is_context_positional_only = _takes_context_by_position(registered)
+        self._is_context_positional_only = _context_is_positional_only(registered)
 
     def call_plain(self, encoded: bytes) -> Any:
         """Decode the arguments and call the function. This fast path requires `is_plain`."""
@@ -105,14 +106,17 @@ class HandlerCall:
         return self.function(*args, **kwargs)
 
     def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
-        """Return a task's arguments: decoded for Python, but encoded for a foreign handler. Raises `InvalidCall`."""
+        """Return the `args` and `kwargs` for calling `function` with the task in `context`. Raises `InvalidCall`."""
         if self.interrupt_foreign is not None:
-            # A foreign handler gets the plain msgpack data, without the time zone names that may accompany it.
+            # A foreign handler decodes the msgpack data itself. Strip the time zone names that may accompany it.
             return (split_zones(context.fields[ARGUMENTS])[0], context), _NO_KWARGS
         return self.arguments(context.fields[ARGUMENTS], context.make)
 
     def arguments(self, encoded: bytes, context: Callable[[], Context]) -> tuple[list[Any], dict[str, Any]]:
-        """Decode a Python handler's arguments, and add `context()` if it takes a context. Raises `InvalidCall`."""
+        """Decode a Python handler's arguments. Raises `InvalidCall`.
+
+        `context` is a factory, which is called only if the handler needs a `Context` argument.
+        """
         args, kwargs = ([], {}) if encoded == NO_ARGUMENTS else self._decoded(encoded)
         if self.registered.wants_context:
             if not self._has_context(args, kwargs):
@@ -154,6 +158,7 @@ class HandlerCall:
             return False
         if self.registered.is_declared or "context" in kwargs or self.registered.signature is None:
             return "context" in kwargs
+        # A function without `@handler` may also have been given its `context` by position.
         try:
             return "context" in self.registered.signature.bind_partial(*args, **kwargs).arguments
         except TypeError:
@@ -190,7 +195,7 @@ def _context_position(registered: RegisteredHandler) -> int | None:
     return None
 
 
-def _takes_context_by_position(registered: RegisteredHandler) -> bool:
+def _context_is_positional_only(registered: RegisteredHandler) -> bool:
     """Return whether `context` is positional-only, so that a keyword of that name is an ordinary argument."""
     if not (registered.is_declared and registered.wants_context and registered.signature is not None):
         return False
@@ -198,7 +203,11 @@ def _takes_context_by_position(registered: RegisteredHandler) -> bool:
 
 
 class CallResolver:
-    """Finds the functions that this process can call: `handlers`, their checks, and announced submitted functions."""
+    """Finds the functions that this process can call: `handlers`, their checks, and submitted functions.
+
+    It caches one `HandlerCall` per handler and `kind`. A kind is an optional name for a subset of the handler's tasks,
+    whose run times are measured separately.
+    """
 
     def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:
         self._handlers = handlers
@@ -207,7 +216,7 @@ class CallResolver:
         self._cache: dict[tuple[str, str], HandlerCall] = {}
 
     def announce(self, functions: Sequence[tuple[str, str, str | None]]) -> None:
-        """Record the name, module and file of each submitted function that later tasks will call."""
+        """Record the name, module and file of each submitted function. The node sends these before the tasks."""
         for name, module, file in functions:
             self._functions.announce(name, module, file)
 
@@ -258,8 +267,8 @@ def result_bytes(name: str, value: object) -> bytes | None:
         return encode_value(value)
     except Exception as error:  # encoding can run the value's own code
         require_finished(name, value)
-        why = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
-        return encode_lost(utf8_safe(f"the return value of {name!r} cannot be sent: {why}"))
+        reason = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
+        return encode_lost(utf8_safe(f"the return value of {name!r} cannot be sent: {reason}"))
 
 
 def require_finished(name: str, value: object) -> None:
@@ -275,10 +284,11 @@ def describe_failure(
 ) -> tuple[Status, str, str | None, Fault | None]:
     """Return the status, message, traceback and fault of a task that raised `error`.
 
-    `encoded` holds the task's arguments. If the worker stopped the task, `why` is the exception class that it used.
+    The `Fault` holds the facts about the failure that the retry policy needs. `encoded` holds the task's arguments.
+    `why` is `TimeLimitExceeded` or `TaskCancelled` if the worker stopped the task, and otherwise `None`.
     """
     match error:
-        case LeaseNotHeld():
+        case LeaseNotHeld():  # the task is handed back without having started
             return Status.RETURNED, str(error), None, None
         case TaskExpired():
             return Status.EXPIRED, str(error), None, None

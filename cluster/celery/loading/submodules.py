@@ -28,8 +28,8 @@ def maybe_make_aware(moment: datetime, tz: tzinfo | None = None) -> datetime:
     return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC).astimezone(tz or UTC)
 
 
-# By Celery's name for a submodule: the module that serves as it (None for an empty one), and names to add to that
-# module. Parents come before their children.
+# Maps the name of each Celery submodule to `(our module, names to add to it)`. If our module is None, an empty module
+# is created. Parents come before their children.
 SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
     "app": (app, {"shared_task": shared.shared_task}),
     "app.base": (app, {}),

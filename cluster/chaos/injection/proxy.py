@@ -78,7 +78,7 @@ class Proxy:
         self._rng = random.Random(seed)
         self._rules: dict[Pair, Rule] = {}
         self._changed: dict[Pair, asyncio.Event] = {}  # wakes the tasks that wait for a pair's rule to change
-        # By the task that serves a connection: its pair, and the writers of its two sockets.
+        # Maps each connection's asyncio task to the connection's pair and the writers of its two sockets.
         self._connections: dict[asyncio.Task[None], tuple[Pair, list[asyncio.StreamWriter]]] = {}
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="proxy", daemon=True)
