@@ -2,20 +2,15 @@
 
 A *lane* holds tasks of similar cost, such as short CPU-bound ones, in one or more FIFO queues per handler.
 
-The highest priority goes first. Priorities are numbered *levels*, with 0 as the highest. A task moves toward level 0 as
-it waits (*aging*), and `refresh` reorders the queues accordingly.
+Priority comes first. Priorities are numbered *levels*, and level 0 is the highest. So that low priorities do not
+starve, a waiting task gradually rises toward level 0 (aging).
 
-Within a level, the handler that has had the least run time (*served seconds*) goes first, so a handler with a million
-tasks delays others only by its share. This is start-time fair queueing. The lane's *virtual clock* is the most served
-seconds that any handler had when it was chosen. A handler that was idle is moved forward to that clock, so that it
-cannot make up for its idle time at the expense of the others.
+Within a level, the handler that has had the least run time, its *served seconds*, goes first. A handler with a million
+tasks therefore delays the others only by its fair share. This is start-time fair queueing.
 
-The queues are ordered in heaps (`fair_heap.py`). An entry in a heap is called a *key*. When a queue's position changes,
-its old key is not removed. Instead, the queue and its new key get a new version number, and the heap skips keys
-with an outdated version. Setting a queue's `key_version` to 0 invalidates all of its keys.
-
-A handler is *unknown* until it has been measured. Its tasks could turn out to be long, so only some of the worker slots
-may run them. Unknown handlers therefore have a separate heap, so that the caller can choose among them separately.
+An idle handler must not save up run time. If A has been served 60 s while B was idle, B should not get the next 60 s to
+itself. The lane therefore keeps a *virtual clock*, which advances to the served seconds of each handler that is chosen.
+When B has tasks again, its served seconds are raised to that clock.
 """
 
 from __future__ import annotations
@@ -27,9 +22,9 @@ from quorate.executor.lanes.fair_heap import FairHeap, QueueKey
 from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.task import Lane, Task
 
-AGE_S_MIN = 1.0
-AGE_MEDIANS = 10.0  # a task rises one level each time it has waited this multiple of the lane's median wait
-WAITS_KEPT = 101
+AGE_S_MIN = 1.0  # the shortest wait after which a task rises one level
+AGE_MEDIANS = 10.0  # a task rises one level after this many times the lane's median wait
+WAITS_KEPT = 101  # the number of recent waits from which the median is taken
 
 
 class LaneQueue:
@@ -43,7 +38,10 @@ class LaneQueue:
         self.median_wait_s = 0.0
         self.last_taken_at_s = 0.0
         self._served_s: dict[str, float] = {}
-        self._known, self._unknown = FairHeap(self._served_s), FairHeap(self._served_s)
+        # A handler is "unknown" until it has been measured. Its tasks could turn out to be long, so only some worker
+        # slots may run them. The queues of unknown handlers therefore have their own heap.
+        self._known = FairHeap(self._served_s)
+        self._unknown = FairHeap(self._served_s)
         self._active: dict[str, int] = {}  # handler -> number of its non-empty queues
         self._clock_s = 0.0  # the virtual clock
         self._last_key_version = 0
@@ -56,7 +54,7 @@ class LaneQueue:
     def add(self, queue: HandlerQueue, tasks: list[Task], level: int, now: float) -> None:
         """Append new tasks to a queue, at the priority `level`."""
         queued_before = queue.queued
-        # The queue's key depends only on the first task of each level, so it can change only if this level was empty.
+        # The queue's position depends only on the first task of each level, so it changes only if this level was empty.
         is_new_head = not queue.levels[level]
         queue.add(tasks, level, now)
         self._grown(queue, queued_before)
@@ -78,13 +76,16 @@ class LaneQueue:
 
     def leave(self, queue: HandlerQueue) -> None:
         """Remove a whole queue that is moving to another lane or is about to be cleared."""
-        queue.key_version = 0
+        queue.key_version = 0  # invalidates the queue's heap entries; see `_push_key`
         for heap in (self._known, self._unknown):
             heap.remove(queue)
         self._shrunk(queue, queue.queued, is_empty=True)
 
     def best(self, *, unknown: bool, is_eligible: Callable[[HandlerQueue], bool] | None = None) -> QueueKey | None:
-        """Return the next key among the known or the unknown queues, skipping any queue that `is_eligible` rejects."""
+        """Return the heap entry of the queue that should go next, skipping any queue that `is_eligible` rejects.
+
+        `unknown` selects the heap to search: that of the unmeasured handlers, or that of the measured ones.
+        """
         return (self._unknown if unknown else self._known).best(is_eligible)
 
     def take(self, queue: HandlerQueue, tasks_max: int, now: float) -> tuple[list[Task], float]:
@@ -139,13 +140,15 @@ class LaneQueue:
             self._push_key(queue, now)
 
     def refresh(self, now: float) -> None:
-        """Update the median wait, the aging and the order. Forget idle handlers that are not ahead of the clock."""
+        """Recompute `age_s` from the recent waits, and reorder the queues whose tasks have aged."""
         if self._waits:
             self.median_wait_s = sorted(self._waits)[len(self._waits) // 2]
             self.age_s = max(AGE_S_MIN, AGE_MEDIANS * self.median_wait_s)
         for heap in (self._known, self._unknown):
             heap.refresh(lambda queue: queue.head(now, self.age_s)[0])  # the level after aging
-        for handler in [name for name, count in self._active.items() if count == 0]:
+        # Forget an idle handler unless it is ahead of the virtual clock. It restarts from that clock anyway.
+        idle_handlers = [name for name, count in self._active.items() if count == 0]
+        for handler in idle_handlers:
             if self._served_s[handler] <= self._clock_s:
                 del self._active[handler], self._served_s[handler]
 
@@ -176,7 +179,11 @@ class LaneQueue:
         self._served_s[handler] = max(self._served_s.get(handler, 0.0), self._clock_s)
 
     def _push_key(self, queue: HandlerQueue, now: float) -> None:
-        """Invalidate the queue's key in the heap, and push a new one if the queue can start a task."""
+        """Replace the queue's heap entry (its sort key), or only invalidate it if the queue cannot start a task.
+
+        The old entry stays in the heap, which skips every entry whose version differs from `queue.key_version`. No
+        entry has version 0, so that value takes the queue out of the order.
+        """
         if queue.queued == 0 or queue.is_blocked:
             queue.key_version = 0
             return

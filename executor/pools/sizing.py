@@ -1,12 +1,13 @@
-"""Sizes the pools for I/O-bound tasks every 500 ms, with a reason for each change.
+"""Adapts the size of a pool of worker processes to its I/O-bound tasks. `Sizing.tick` is called every 500 ms.
 
-A *pool* is a group of worker processes (*runners*) of one type, and a *slot* is the capacity to run one task. Tasks
-wait for a slot in one of two queues (*lanes*), for short and for long tasks. More tasks may wait in the node's backlog,
-which the executor has not received yet. `pool.outside` describes that backlog.
+Such tasks are mostly blocked, so the right concurrency depends on the workload rather than on the number of cores. A
+*slot* is the capacity to run one task. This module adjusts a pool's *width*:
 
-The *width* of a thread pool is its number of threads per process. The width of an I/O process pool is its number of
-processes, which is capped lower because each costs memory. While tasks wait for slots, the width grows by the first of
-these rules that applies:
+- In a thread pool, the width is the number of threads per process.
+- In an I/O process pool, each process runs one task, and the width is the number of processes. Its limit is lower,
+  because each process costs memory.
+
+While tasks wait for slots, the width grows by the first of these rules that applies:
 
 1. It rises to the result of Goetz's formula, 0.75 x (1 + blocked time / CPU time) per core. Because of the GIL, one
    process counts as one core.
@@ -29,16 +30,16 @@ from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.task import Form, Lane, Sample
 
-THREADS_MIN = 4
+THREADS_MIN = 4  # the minimum width, also for an I/O process pool
 THREADS_MAX = 256
 IO_PROCESSES_MAX = 64
-SLOTS_MAX = 1_024  # a runner tracks its running tasks in a shared table with this many rows
+SLOTS_MAX = 1_024  # a worker process tracks its running tasks in a shared table with this many rows
 GOETZ_UTILIZATION = 0.75  # the CPU use that the formula aims for
 GOETZ_TASKS = 20  # minimum number of tasks for an estimate
-GOETZ_LONG_TASKS = 4  # this many suffice if together they ran for `GOETZ_WORK_S`
+GOETZ_LONG_TASKS = 4  # the minimum instead, if the tasks together ran for at least `GOETZ_WORK_S`
 GOETZ_WORK_S = 2.0
 WAIT_S_MIN = 0.05  # a wait is significant if it exceeds both this and a tenth of the mean run time
-STARVED_S = 0.5  # a lane is starved if none of its tasks could start for this long
+STARVED_S = 0.5  # queued tasks are starved if none of them could start for this long
 GIL_WAIT_S_MAX = 0.005  # if threads wait longer than this for the GIL, adding more makes it worse
 IDLE_S = 30.0  # how long more than half of the slots must be idle before the pool shrinks
 SHRINK_EVERY_S = 5.0
@@ -61,7 +62,7 @@ class Sizing:
             pool.form, pool.slots_per_runner
         )
         self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
-        self.gil_wait_s = 0.0  # according to the latest heartbeat of a runner
+        self.gil_wait_s = 0.0  # according to the latest heartbeat of a worker process
         # Decaying sums over recent runs: their number, CPU time and blocked time.
         self._tasks = 0.0
         self._cpu_s = 0.0
@@ -100,8 +101,9 @@ class Sizing:
     @property
     def goetz_width(self) -> int | None:
         """The width that Goetz's formula gives for the recent tasks, or `None` if there were too few."""
-        is_enough = self._cpu_s + self._blocked_s >= GOETZ_WORK_S
-        if self._tasks < (GOETZ_LONG_TASKS if is_enough else GOETZ_TASKS):
+        run_time_s = self._cpu_s + self._blocked_s
+        tasks_needed = GOETZ_LONG_TASKS if run_time_s >= GOETZ_WORK_S else GOETZ_TASKS
+        if self._tasks < tasks_needed:
             return None
         cores = self._cores if self._is_process_pool else 1
         wanted = math.ceil(GOETZ_UTILIZATION * cores * (1 + self._blocked_s / max(self._cpu_s, 1e-9)))
@@ -136,10 +138,9 @@ class Sizing:
         pool.slots = pool.slots_per_runner * pool.processes
 
     def fit(self) -> list[Instruction]:
-        """Resize the runners and return the instructions for that.
+        """Apply the current width to each worker process (*runner*), and return a `Resize` for each that changes.
 
-        The first runner also gets the pool's temporary slots. `spares` are added while long tasks occupy slots that are
-        reserved for short ones. `lent` slots belong to tasks that are only waiting for other tasks.
+        The first runner also gets all of the pool's temporary extra slots (`Pool.spares` and `Pool.lent`).
         """
         instructions: list[Instruction] = []
         if self._is_process_pool:
@@ -178,13 +179,15 @@ class Sizing:
         return []
 
     def _waiting_lane(self) -> Lane | None:
-        """Return the lane whose tasks wait for slots, either in the executor or in the node's backlog."""
+        """Return the *lane* (the queue of short or of long tasks) whose tasks wait for slots, if there is one."""
         pool = self._pool
         short, long = pool.lanes[Lane.IO_SHORT], pool.lanes[Lane.IO_LONG]
         if pool.free <= 0 and short.runnable:
             return Lane.IO_SHORT
         if (pool.free <= 0 or not pool.may_start_long()) and long.runnable:
             return Lane.IO_LONG
+        # Tasks may also wait in the node's backlog, `pool.outside`, which the executor has not received yet. They count
+        # if they outnumber the free slots and the pool is nearly full.
         for lane in (Lane.IO_SHORT, Lane.IO_LONG):
             free = min(pool.free, pool.long_slots - pool.running_long) if lane.is_long else pool.free
             if (
@@ -209,7 +212,8 @@ class Sizing:
             ]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
-        backlog_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0  # time to clear it
+        # The time that the pool would need to clear the node's backlog.
+        backlog_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0
         since_last_start_s = now - queue.last_taken_at_s
         wait_s = max(queue.median_wait_s, since_last_start_s, backlog_s)
         if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._cpu_use < CPU_USE_HIGH:

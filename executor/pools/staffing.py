@@ -1,21 +1,15 @@
-"""Decides which runners to start and drain, so that each pool has the processes that it needs.
+"""Decides which worker processes to start and stop, so that each pool has as many as it needs.
 
-A *runner* is a worker process. To *drain* it is to let it finish its tasks and exit. A *pool* holds the runners of one
-*source* (handler code, such as a plugin) and one `Form`, which says how they run tasks:
+A *pool* is a group of worker processes, or *runners*, that load the same handlers and run tasks in the same way. To
+*drain* a runner is to let it finish its tasks and exit. `_target_size` says how many runners a pool needs, and three
+methods keep the pool at that size:
 
-- `PROCESS`: one task at a time. The pool has one runner per slot, plus an extra one that is ready for the next task.
-- `IO_PROCESS`: the same for blocking I/O, in a larger pool and without the extra runner.
-- `THREADS` and `LOOP`: many tasks per runner. `sizing.py` chooses the number of runners.
-
-A pool has a base number of `slots`, of which `reserve` are kept for short tasks. It temporarily gets more: `spares`
-while long tasks occupy the reserve, and `lent` slots while running tasks wait for other tasks.
+- `staff` starts the missing runners.
+- `shed` drains surplus runners, one at a time and only after a delay.
+- `gone` removes a runner that has exited. If the runner failed to start, the next start is delayed.
 
 A runner that gets a long task is *reniced* to a lower CPU priority, which cannot be undone. Short tasks need normal
-priority, so a `PROCESS` pool should have such a runner for each slot of the reserve, plus the extra one. If it has
-fewer, one idle reniced runner is replaced every 5 s.
-
-Except for a source's default pool, a pool gets no runners until a handler needs its form (`is_wanted`). A pool without
-recent tasks (`is_used` is false) keeps one runner. Surplus runners are drained after a delay, reniced ones first.
+priority, so `shed` drains reniced runners first, and `staff` replaces them when too few normal runners are left.
 """
 
 from __future__ import annotations
@@ -36,7 +30,7 @@ SURPLUS_S = 10.0  # how long a surplus process is kept, because starting one cos
 
 
 class Staffing:
-    """Appends `Start` and `Drain` instructions to `out`, and logs the reasons for drains.
+    """Starts and drains runners by appending instructions to `out`. The reason for each drain goes to `log`.
 
     `next_number` returns the ID for a new runner. A `RunnerLoad` is the scheduler's record of one runner.
     """
@@ -69,21 +63,25 @@ class Staffing:
 
         The caller starts the replacement. This is rate-limited, because starting a process is expensive.
         """
-        niced = [runner for runner in _idle(alive) if runner.is_reniced]
+        idle_reniced = [runner for runner in _idle(alive) if runner.is_reniced]
         normal_priority = sum(not runner.is_reniced for runner in alive)
-        has_enough = normal_priority > pool.reserve  # one for each slot of the reserve, plus the extra runner
-        if has_enough or not niced or now < pool.replace_niced_at_s:
+        # The pool keeps `reserve` runners for short tasks, plus one that is ready for the next task.
+        has_enough = normal_priority > pool.reserve
+        if has_enough or not idle_reniced or now < pool.replace_niced_at_s:
             return False
         pool.replace_niced_at_s = now + REPLACE_NICED_EVERY_S
         self.drain(
-            niced[0], "the runner has a lowered CPU priority, and short tasks need a runner with normal priority", now
+            idle_reniced[0],
+            "the runner has a lowered CPU priority, and short tasks need a runner with normal priority",
+            now,
         )
         return True
 
     def shed(self, pool: Pool, now: float) -> None:
         """Drain one idle runner if the pool has had a surplus for `SURPLUS_S`."""
-        alive, wanted = pool.alive(), self._target_size(pool)
-        if len(alive) <= wanted or pool.source.is_remote:
+        alive = pool.alive()
+        target_size = self._target_size(pool)
+        if len(alive) <= target_size or pool.source.is_remote:
             pool.surplus_since_s = None
             return
         if pool.surplus_since_s is None:
@@ -93,7 +91,7 @@ class Staffing:
             runner = max(idle, key=lambda each: (each.is_reniced, each.number))
             # Backdate the surplus, so that the next runner is drained after `SHED_EVERY_S` instead of `SURPLUS_S`.
             pool.surplus_since_s = now - SURPLUS_S + SHED_EVERY_S
-            self.drain(runner, f"the pool has {len(alive)} {pool.form} runners, but needs {wanted}", now)
+            self.drain(runner, f"the pool has {len(alive)} {pool.form} runners, but needs {target_size}", now)
 
     def drain(self, runner: RunnerLoad, why: str, now: float) -> None:
         if runner.is_alive:
@@ -119,14 +117,16 @@ class Staffing:
     @staticmethod
     def _target_size(pool: Pool) -> int:
         """Return the number of runners that the pool should have."""
-        if not pool.is_used:
-            return 1  # one runner reports the source's handlers and is ready for the first task
+        if not pool.is_used:  # no recent tasks
+            return 1  # one runner reports which handlers exist, and is ready for the first task
+        # A process pool has one runner per slot, the capacity for one task. `spares` and `lent` are temporary slots,
+        # added while long tasks occupy the slots kept for short ones, and while tasks wait for other tasks.
         match pool.form:
             case Form.PROCESS:
-                return pool.slots + pool.spares + pool.lent + 1
+                return pool.slots + pool.spares + pool.lent + 1  # the extra runner is ready for the next task
             case Form.IO_PROCESS:
                 return pool.slots + pool.spares + pool.lent
-            case _:
+            case _:  # threads or an event loop: a runner has many slots, and `sizing.py` sets the number of runners
                 return pool.processes
 
 

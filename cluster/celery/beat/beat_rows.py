@@ -1,7 +1,9 @@
-"""Translates a `PeriodicTask` row of django-celery-beat into a schedule.
+"""Translates a `PeriodicTask` row of django-celery-beat into a Quorate schedule.
 
-A row that fires once becomes a one-time schedule. So does the first firing of a row with a `start_time`, after which
-the row has a `last_run_at` and becomes a recurring schedule.
+Most rows become recurring schedules. Clocked rows and one-off rows become one-time schedules.
+
+A recurring row with a `start_time` takes two steps. It first becomes a one-time schedule for its first firing. After
+that firing, the caller sets the row's `last_run_at` and translates the row again, which gives the recurring schedule.
 """
 
 from __future__ import annotations
@@ -19,9 +21,12 @@ from quorate.cluster.values.schedule import Schedule
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """An enabled row, with time zones on all times. `entry.when` is a `crontab`, a `timedelta` or a `datetime`.
+    """An enabled `PeriodicTask` row. All datetimes are timezone-aware.
 
-    `entry` is the task to submit and its timing. `changed` is when the row was last edited.
+    Attributes:
+        entry: The task to submit and its timing. `entry.when` is a `crontab`, a `timedelta`, or the `datetime` of a
+            clocked row.
+        changed: When the row was last edited.
     """
 
     entry: Entry
@@ -33,15 +38,21 @@ class Row:
 
 
 def schedule_for(row: Row, prefix: str) -> Schedule:
-    """Return the row's schedule, in the normal form in which the cluster stores it. Raises `Refused`."""
+    """Return the row's schedule, normalized as the cluster stores it, with `prefix` before its name.
+
+    Raises `Refused` if the schedule is invalid or never fires.
+    """
     entry, start = row.entry, row.start_time
     # A clocked row fires once at its time, but not before `start_time`.
     if isinstance(entry.when, datetime):
-        once = replace(entry, when=1)  # any interval, since only the other fields are kept
-        return _once_at(schedule_of(once, prefix, row.zone), _ms(max(entry.when, start or entry.when)))
+        # `schedule_of` does not accept a datetime, so give it a placeholder interval, which `_once_at` removes.
+        placeholder = schedule_of(replace(entry, when=1), prefix, row.zone)
+        fires_at = max(entry.when, start or entry.when)
+        return _once_at(placeholder, _ms(fires_at))
     recurring = checked(schedule_of(entry, prefix, row.zone))
     if start is not None and (row.last_run_at is None or row.last_run_at < start):
         # The first firing: an interval fires at `start_time`, and a crontab at its first match from then on.
+        # Subtracting 1 ms includes a match at `start_time` itself.
         first_ms = _ms(start) if recurring.every_ms else _first_after(recurring, _ms(start) - 1)
         return _once_at(recurring, first_ms)
     if row.is_one_off:

@@ -1,12 +1,11 @@
-"""Runs one task in the event loop of a `LOOP` worker (`loop_form.py`), and reports its result.
+"""Runs one task in a worker's event loop (see `loop_form.py`), and reports its result.
 
-The *slot table* is shared memory in which the worker lists its running tasks, so that the node can tell which were
-running after a crash. A task's row also holds its *lease*, the node's time-limited right to run it, if it needs one. An
-*interrupt* is a timeout or a cancellation.
+`run` looks up the handler, starts its timeout and awaits it. `interrupt` cancels the handler after a timeout or a
+cancellation request. Finally, `send_result` reports the return value or the exception to the node.
 
-A handler's coroutine is awaited through a wrapper that sees each *step*, the code between two suspensions.
-`GuardedCoroutine` only ends a child process that the handler has forked. `MeasuredCoroutine` also times each step,
-which yields a `Sample` of the run's cost. For speed, only some runs are measured.
+The handler's coroutine is awaited through a wrapper from `steps.py`. If the handler calls `fork`, the wrapper makes the
+child process exit, so that the child cannot act as the worker. For a sample of the runs, the wrapper also measures the
+handler's cost. Measuring every run would be too slow.
 """
 
 from __future__ import annotations
@@ -47,13 +46,14 @@ class CoroutineTask:
     Attributes:
         _shared: What all tasks of this worker share.
         number: The number by which the node identifies this run.
-        row: The task's row in the slot table.
+        row: The task's row in the *slot table*, the shared memory in which the node sees which tasks are running, even
+            after a crash.
         fields: The `Task` as a list.
         capture: Collects the handler's output.
-        started_count_if_alone: `TaskInbox.started_count` when this task started, or 0 if another task was running then.
-            If the count is unchanged at the end, the task ran alone and its measurement is exact.
+        started_count_if_alone: How many tasks the worker had started when this task began, or 0 if another task was
+            running then. If the worker's count is the same at the end, this task ran alone.
         call: The handler's function and settings, once they have been looked up.
-        interrupted: The interrupt that the task received, if any. A task is interrupted at most once.
+        interrupted: Why the task was interrupted (a timeout or a cancellation), if it was. It is set at most once.
     """
 
     _shared: LoopServices
@@ -91,7 +91,7 @@ class CoroutineTask:
             self._value = await self._start_handler()
         except BaseException as error:
             self._error = error
-        # The handler has ended, so a later crash of the process is not attributed to this task.
+        # Clear the task's start time and lease, so that a later crash of the process is not attributed to this task.
         services.slot_table.starts[self.row] = 0.0
         services.leases.leave(self.row)
         self._is_in_handler = False
@@ -113,7 +113,7 @@ class CoroutineTask:
         args, kwargs = call.arguments(arguments, self._make_context)
         if self.interrupted is not None:
             raise asyncio.CancelledError
-        if lease or expires_ms:
+        if lease or expires_ms:  # a lease is the node's time-limited right to run the task
             services.admit(self.row, lease, expires_ms)  # raises if the lease or the task has expired
         call.sampler.runs_until_sample -= 1
         coroutine = traced(call, self.fields)(*args, **kwargs)
@@ -127,7 +127,10 @@ class CoroutineTask:
         return self._measured
 
     def _make_context(self) -> Context:
-        """Create the context on demand, because it forms a reference cycle that only the garbage collector frees."""
+        """Create the task's context. This is called only for a handler that takes one.
+
+        A context forms a reference cycle, so creating one for every task would add work for the garbage collector.
+        """
         reports = self._shared.services.side_thread.reports
         self._context = TaskContext(self.number, self.fields, reports, lambda: self.interrupted is not None)
         return self._context.make()
@@ -135,6 +138,7 @@ class CoroutineTask:
     def _measure(self, measured: MeasuredCoroutine) -> Sample:
         """Build the run's `Sample`, and let the handler's `sampler` choose the next run to measure."""
         assert self.call is not None
+        ran_alone = self.started_count_if_alone == self._shared.inbox.started_count
         sample = Sample(
             wall_s=measured.wall_s,
             cpu_s=measured.cpu_s,
@@ -142,7 +146,7 @@ class CoroutineTask:
             run_queue_s=measured.run_queue_s,
             io_s=0.0 if self._context is None else min(self._context.io_s, measured.wall_s),
             step_s=measured.longest_s,
-            exact=self.started_count_if_alone == self._shared.inbox.started_count,
+            exact=ran_alone,
         )
         self.call.sampler.add_sample(sample, time.monotonic())
         return sample

@@ -1,20 +1,15 @@
 """The simplest type (*form*) of worker process: it runs one task at a time, on the main thread.
 
-The main thread receives a list of tasks, calls their handlers in order, and buffers the results. Each task arrives as a
-list of `Task` fields and is identified by its `number`. A *batch handler* gets the whole list in one call instead.
+The main thread receives a list of numbered tasks, calls their handlers in order, and buffers the results. A handler
+that is declared as a batch handler gets the whole list in one call instead.
 
-Before each call, the task is written to the *slot table*. That is shared memory with a row for each running task, from
-which the node can tell which task caused a crash. If the task needs a *lease*, the node's time-limited right to run it,
-the row holds that too. A single task always uses row 0, which is the 0 in `starts[0]`, `leases.leave(0)` and so on.
+Before each call, the main thread records the task in the *slot table*, the shared memory from which the node can tell
+which task caused a crash. The table has a row for each running task. Except in a batch, this form uses only row 0.
 
-A second thread, the *side thread*, receives the node's commands. It can *recall* a task that has not started, so that
-it runs elsewhere. It can also *interrupt* the running task, which raises an exception in it for a timeout or
-cancellation. Both happen under the lock that the main thread takes to start a task. Each task is therefore either run
-or recalled, never both and never neither.
-
-A *foreign* handler, such as one in Java or C, cannot receive exceptions. The side thread enforces its timeout in
-`tick`, and the interrupted handler ends with `ForeignError`. `INTERRUPTS` lists the exceptions that an interrupt raises
-in Python code, and `INTERRUPTED` adds `ForeignError` to them.
+A second thread, the *side thread*, carries out the node's commands. It can recall a task that has not started, so that
+the task runs elsewhere. It can also interrupt the running task, by having an exception raised in it. The side thread
+does both under the lock that the main thread takes to start a task, so each task is either run or recalled, never both
+and never neither.
 """
 
 from __future__ import annotations
@@ -40,21 +35,22 @@ from quorate.executor.worker_process.task_context import TaskContext
 from quorate.executor.worker_process.traced_call import traced, traced_batch
 
 FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
-TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing the timeout of a foreign handler
+TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing the timeout of a foreign (such as Java or C) handler
 IDLE_TICK_S = 0.5
 
 
 class ProcessForm:
     """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `tick`."""
 
-    # The heartbeat reports these counts for every form, but only the forms that run tasks concurrently use them. In
-    # this form, the node detects a hanging task through the slot table.
+    # Every form's heartbeat reports hanging tasks in these two attributes. Here they are always 0, because the node
+    # detects a hanging task through the slot table.
     blocking_task = 0
     abandoned = 0
 
     def __init__(self, services: WorkerServices) -> None:
         self._services = services
         self._results = services.results
+        # Its `running` and `interrupted` attributes are task numbers, where 0 means no task.
         self._interrupt = MainThreadInterrupt()
         services.fork_guard.on_fork.append(self._interrupt.close)
         self._capture = services.output.capture()
@@ -96,11 +92,11 @@ class ProcessForm:
         return TIMEOUT_TICK_S if self._interrupt.has_foreign_deadline else IDLE_TICK_S
 
     def recall(self, numbers: list[int]) -> list[int]:
-        """Recall and return the tasks that have not started. Also flush results, as the current task may be slow."""
+        """Withdraw those of the given tasks that have not started, and return their numbers."""
         with self._lock:
             recalled = [number for number in numbers if number > self._last_started]
             self._recalled.update(recalled)
-        self._results.flush()
+        self._results.flush()  # the current task may be slow, so do not hold back earlier results
         return recalled
 
     def cancel(self, number: int) -> None:
@@ -117,7 +113,7 @@ class ProcessForm:
         """Do nothing, because this form always has one slot."""
 
     def tick(self, now_s: float) -> None:
-        """Enforce a foreign handler's timeout, and send buffered results."""
+        """Send buffered results, and enforce the timeout of a foreign handler, which cannot receive exceptions."""
         with self._lock:
             self._interrupt.tick(now_s)
         self._results.flush()
@@ -134,7 +130,7 @@ class ProcessForm:
             try:
                 self._run_each(waiting)
                 break
-            except INTERRUPTS as error:
+            except INTERRUPTS as error:  # a timeout or a cancellation
                 self._services.slot_table.starts[0] = 0.0
                 self._services.leases.leave(0)
                 self._report_failure(self._last_started, tasks[self._last_started - first], error)
@@ -168,7 +164,7 @@ class ProcessForm:
                     continue
                 self._last_started = interrupt.running = number
             capture.task = task
-            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task
+            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task  # the fields of `Task`
             slot_numbers[0] = number
             slot_starts[0] = now_s  # from here on, a crash is attributed to this task
             try:
@@ -180,7 +176,7 @@ class ProcessForm:
                         self._run_batch(call, (number, task), waiting)
                         return
                     last_handler, last_kind = handler, kind
-                if lease or expires_ms:
+                if lease or expires_ms:  # a lease is the node's time-limited right to run the task
                     services.admit(0, lease, expires_ms)  # raises if the lease or the task has expired
 
                 # Only some runs of a fast handler are measured.
@@ -254,9 +250,10 @@ class ProcessForm:
             self._recalled.difference_update(number for number, _ in tasks)
             self._last_started, _ = tasks[-1]
         first_number, _ = first
-        # Numbers only increase, so an interrupted task from `first_number` on belongs to this batch.
+        # Task numbers only increase, so an interrupted task belongs to this batch if its number is high enough.
         items = batch.begin(is_interrupted=lambda: interrupt.interrupted >= first_number)
-        if items:  # one for each task that may start; `begin` has already reported the others as failed
+        # `items` has an entry for each task that may start. `begin` has already reported the other tasks as failed.
+        if items:
             # Interrupts and output belong to a single task, so the batch's first task represents the whole call.
             number = next(iter(batch.members))
             self._capture.task = batch.members[number].fields
@@ -301,6 +298,7 @@ class ProcessForm:
             self._interrupt.attach(None)
 
     def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
+        """Buffer a task's failure, with the reason for the interrupt if an interrupt caused `error`."""
         is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
         why_interrupted = self._interrupt.why if is_interrupted else None
         sample, self._sample = self._sample, None
