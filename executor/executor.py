@@ -4,11 +4,13 @@ One background thread, the *owner thread* (`owner_thread.py`), owns all scheduli
 tasks and commands through its inbox, the `Intake`, so they may be called from any thread. Callbacks run on the owner
 thread and must not block.
 
-Terms: a *runner* is a worker process or remote worker, and a *source* is the code that it loads, such as a set of
-modules or a jar. A *lane* is a queue for tasks of similar cost (short or long, CPU-bound or I/O-bound), and a *label*
-is the lane that measurements have chosen for a handler. A task's *kind* names a subset of its handler's tasks that is
-measured separately, and its `seq` is the ID that the caller gives it. A handler's *check* reports whether a task's side
-effect has already happened. A *lease* is a time-limited permission to run tasks, which the caller keeps renewing.
+A task takes this path:
+
+1. The caller passes it to `offer`, with an ID of the caller's choice, its `seq`. The task names a *handler*, the
+   function to run. `submit` does the same for a plain function, and returns a future.
+2. It waits in a *lane*, a queue for tasks of similar cost: short or long, and CPU-bound or I/O-bound.
+3. A *runner*, which is a worker process or a remote worker, runs it.
+4. Its outcome is passed to a callback, or to its future.
 """
 
 from __future__ import annotations
@@ -46,7 +48,7 @@ log = logging.getLogger(__name__)
 
 WORKERS_MIN = 2
 SLOW_START_S = 10.0  # a start that takes longer is logged
-STOP_MARGIN_S = 10.0  # added to the grace period, for stop hooks, kills and the fork server's exit
+STOP_MARGIN_S = 10.0  # added to the grace period, for stop hooks and for all child processes to exit
 REASONS_MAX = 500
 
 
@@ -70,18 +72,19 @@ class Executor:
 
     Args:
         modules: Names of Python modules that declare handlers. The worker processes import them.
-        sources: Other sources of handlers, such as the results of `of_jars`, `of_libraries` and `of_services`.
+        sources: Other code that provides handlers, such as the results of `of_jars`, `of_libraries` and `of_services`.
         workers: Maximum number of long tasks that run concurrently. Defaults to the number of cores, but at least 2.
         on_outcomes: Called with the outcomes of tasks that were passed to `offer` or `check`.
         on_done: If set, called with the `seq` of each offered task that returned `None` and printed nothing. These
             tasks are then not reported to `on_outcomes`, which costs about ten times as much per task.
         on_run_times: Called just before `on_done` with `(seq, seconds)` for each of its tasks that ran for at least one
             millisecond.
-        on_labels: Called with labels that the executor has learned or changed.
+        on_labels: Called with new or changed labels. A label is the lane that measurements have chosen for a handler.
         on_progress: Called with the reports that handlers make through `Context.progress`.
-        on_capacity: Called when `capacity` may have grown for another reason than a reported outcome. Setting it
-            declares that you offer tasks by `capacity`. Tasks that cannot start soon after all, for example because
-            their handler was paused or turned out to be slow, then end as `Status.RETURNED` after about 0.25 seconds.
+        on_capacity: Called when `capacity` may have grown, other than through a reported outcome. If you set it, the
+            executor assumes that you keep the backlog and offer only as many tasks as `capacity` allows. An offered
+            task that cannot start soon, for example because its handler was paused or turned out to be slow, then ends
+            as `Status.RETURNED` after about 0.25 seconds.
         limits: Initial concurrency limits, rate limits and pauses. See `tune`.
         guarantee: Guarantee to assume for handlers that declare none.
         task_log: `"text"` or `"json"`, as a `LogForm`. If set, the lines that handlers print or log are also written to
@@ -257,11 +260,12 @@ class Executor:
     def check(self, tasks: Sequence[Task]) -> None:
         """Queue calls of the handlers' checks for these tasks, without running the handlers.
 
-        Each answer is reported to `on_outcomes` in `Outcome.checked`. If a check fails in any way, its answer is
-        `Answer.UNKNOWN` with the reason.
+        A check is a function that reports whether a task's side effect has already happened. Each answer is reported
+        to `on_outcomes` in `Outcome.checked`. If a check fails in any way, its answer is `Answer.UNKNOWN` with the
+        reason.
 
         Args:
-            tasks: The tasks to check. A `seq` must not be in use for a run and a check at the same time.
+            tasks: The tasks to check. Do not check a `seq` while an offered task with that `seq` is unfinished.
 
         Raises:
             ExecutorFull: The executor would hold more than 20,000 tasks.
@@ -301,7 +305,8 @@ class Executor:
         """Report how many tasks wait outside the executor, so that its pools can grow to meet the demand.
 
         Args:
-            waiting: Number of tasks by `(handler, kind)`. It replaces the numbers of the previous call.
+            waiting: Number of tasks by `(handler, kind)`. It replaces the numbers of the previous call. A kind names a
+                subset of a handler's tasks that is measured separately.
         """
         self._owner.scheduler.view.expected = dict(waiting)
 
@@ -382,7 +387,7 @@ class Executor:
         self.return_or_interrupt(seqs, kill_after_s=kill_after_s)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Set or renew the lease under which tasks may run.
+        """Set or renew the lease, a time-limited permission to run tasks.
 
         A task with a nonzero `Task.lease` runs only while that lease is the current one and has not expired. Call this
         method repeatedly to renew it. If the renewals stop, for example because the caller is suspended, tasks that
@@ -400,7 +405,7 @@ class Executor:
         """Register a command to run once if this process dies.
 
         The command runs only when all worker processes are known to have exited. It does not run after a normal `stop`,
-        or if the machine or the fork server dies first.
+        or if the machine or the fork server (the process that starts the workers) dies first.
 
         Args:
             argv: The program and its arguments. An empty sequence removes the command.
@@ -410,7 +415,7 @@ class Executor:
         """
         self._intake.post(partial(self._owner.supervisor.last_will, tuple(argv)))
 
-    # Sources.
+    # Sources. A source is code that provides handlers, such as a set of modules or a jar.
 
     def load(self, source: Source, *, trial: bool = True) -> None:
         """Add a source of handlers, or replace a source with a new version.
@@ -553,7 +558,7 @@ class Executor:
         self._intake.post(lambda: self._owner.scheduler.tune(limits, time.monotonic()))
 
     def tell(self, labels: Sequence[Label]) -> None:
-        """Provide labels from other executors, to be used for handlers that this one has not measured yet.
+        """Provide the lanes that other executors have chosen, for handlers that this one has not measured yet.
 
         Args:
             labels: The complete set, which replaces the labels of earlier calls.
@@ -578,7 +583,7 @@ class Executor:
         Args:
             seq: The `seq` of a task that was offered and has not finished.
             handler: The task's handler.
-            kind: The task's kind.
+            kind: The task's kind, as in `Task.kind`.
 
         Returns:
             The task's run time, process and lane, and its handler's concurrency. An unknown `seq` appears as queued.

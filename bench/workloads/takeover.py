@@ -1,12 +1,14 @@
-"""Kill a node that holds many claims, and measure when the others start to check its tasks and when they finish them.
+"""Measure how quickly the surviving nodes take over the exactly-once tasks of a killed node.
 
-A *claim* is a node's exclusive right to run an exactly-once task. A *check* is the handler's function that reports
-whether the task's effect has already happened. A *drained* node is paused and runs no tasks.
+A node holds a *claim*, an exclusive right, on each exactly-once task that it runs. Before another node reruns such a
+task, it calls the handler's *check*, a function that reports whether the task's effect has already happened.
 
-A node claims only tasks that it can start, so the tasks are coroutines, which never end if they start before the file
-`gate` exists. Two of the three nodes are drained while the third starts them all. Then the two are resumed, `gate` is
-created and the third node is killed. Each of its tasks is checked, which takes 1 ms and finds no effect, and is run
-again. This time it ends immediately.
+The victim must hold many claims, and a node claims only tasks that it can start. The tasks are therefore coroutines,
+so that a thousand can run concurrently. Each sleeps forever, unless the file `gate` exists when it starts.
+
+1. Drain (pause) two of the three nodes, so that the victim starts all the tasks.
+2. Resume the two nodes, create `gate`, and kill the victim.
+3. The survivors check each task, which takes 1 ms and finds no effect. They rerun it, and now it ends immediately.
 """
 
 from __future__ import annotations
@@ -34,23 +36,26 @@ HANDOVER_S = 2.0  # for partitions to move back to the resumed nodes
 class Takeover:
     """The result of a takeover.
 
-    `starts_s` is the time from the kill to the first check, and `done_s` until all tasks were recorded as executed.
-    `checked` is the number of tasks that were checked.
+    Attributes:
+        claims: Number of claims that the killed node held.
+        starts_s: Time from the kill to the first check.
+        done_s: Time from the kill until all tasks were recorded as executed.
+        checked: Number of tasks that were checked.
     """
 
-    claims: int  # held by the killed node
+    claims: int
     starts_s: float
     done_s: float
     checked: int
 
 
 def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = False, prefix: str = "") -> Takeover:
-    """Measure one takeover. `directory` must be new; `prefix` defaults to a new one."""
+    """Measure one takeover. `directory` must be new. `prefix` starts the topic names, and defaults to a new one."""
     gate, checks_file = directory / "gate", directory / "asked"
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
         client.set_limit("loop-tasks", LOOP_TASKS)
-        # Do not warm up: after its first finished task, the handler would be limited to 16 concurrent tasks at first.
+        # No warm-up task: once a task has finished, the handler gets an adaptive concurrency limit that starts at 16.
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)
         others = [view for view in views if view is not victim]

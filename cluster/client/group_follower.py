@@ -1,11 +1,12 @@
 """Polls the progress and results of many tasks for `TaskGroup`.
 
-The methods return *steps*: generators that yield requests and pauses, which the blocking or asyncio client executes
-(`conversation.py`). A *key* is a task's integer ID. Keys are sent as *runs* of consecutive numbers, and a *part* is the
-runs of one request.
+A group can have 100,000 tasks, too many to fetch every status in each poll. A poll therefore sends only the tasks' keys
+(integer IDs), run-length encoded, and the node replies with a count per state and the keys that are still unfinished.
+This takes a few milliseconds, and the next poll asks only about the unfinished keys. Results are fetched separately,
+once their tasks have finished. A large set of keys is split into *parts*, one per request.
 
-Nodes count the tasks with set operations, so a query about 100,000 tasks takes a few milliseconds, and its messages
-stay small. While waiting, each query covers only the *open* tasks, those that have not finished yet.
+This module does no I/O. Its methods return `Steps`: generators that yield requests and pauses, which the blocking or
+asyncio client carries out (`conversation.py`).
 """
 
 from __future__ import annotations
@@ -26,8 +27,10 @@ POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval
 RESULTS_PER_CALL = 256
 ANSWER_GRACE_S = 1.0  # a request may outlast the wait by this much, so that the last poll can still be answered
+_STATUS_TIMEOUT_MIN_S = 0.5  # a status request gets this long even after the deadline
+_RESULT_TIMEOUT_S = 1.0  # for asking other nodes for a result that one node no longer has
 
-Runs = list[int]  # run-length encoded keys; see `rpc/key_runs.py`
+Runs = list[int]  # the run-length encoded keys of one part; see `rpc/key_runs.py`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,12 +82,13 @@ class GroupFollower:
     def wait(self, timeout_s: float) -> Steps[TaskCounts]:
         """Wait until all tasks have finished. Raises `WaitTimeout` or `Unavailable`."""
         started_at = self.now()
-        ended, unfinished = TaskCounts(), self._all_parts
+        finished_counts = TaskCounts()
+        unfinished = self._all_parts
         while True:
             counts, unfinished = yield from self._count_parts(unfinished, started_at + timeout_s + ANSWER_GRACE_S)
-            ended = _sum(ended, _only_ended(counts))
+            finished_counts = _sum(finished_counts, _only_finished(counts))
             if not unfinished:
-                return ended
+                return finished_counts
             yield from self._pause(started_at, timeout_s, counts.total - counts.finished, _keys(unfinished))
 
     def next_ended(self, remaining: RemainingTasks, timeout_s: float) -> Steps[list[EndedTask]]:
@@ -94,13 +98,14 @@ class GroupFollower:
             if not remaining.ended:  # find out which of the open tasks have finished since the last poll
                 _, parts = yield from self._count_parts(_parts(remaining.open), deadline)
                 still_open = set(_keys(parts))
-                remaining.ended, remaining.open = sorted(remaining.open - still_open), still_open
+                remaining.ended = sorted(remaining.open - still_open)
+                remaining.open = still_open
             batch, remaining.ended = remaining.ended[:RESULTS_PER_CALL], remaining.ended[RESULTS_PER_CALL:]
             finished: list[EndedTask] = []
             for status in (yield from self._statuses(batch, deadline)):
-                is_without_result = status.result is None and not status.is_result_gone
-                if status.state not in FINAL or (status.state is TaskState.DONE and is_without_result):
-                    remaining.open.add(status.key)  # this node lags behind, or has no result yet
+                is_result_pending = status.result is None and not status.is_result_gone
+                if status.state not in FINAL or (status.state is TaskState.DONE and is_result_pending):
+                    remaining.open.add(status.key)  # the node that replied lags behind, so poll this task again
                 else:
                     finished.append((yield from self._outcome(status)))
             if finished:
@@ -108,7 +113,7 @@ class GroupFollower:
             yield from self._pause(remaining.started_at, timeout_s, len(remaining.open), remaining.open)
 
     def _count_parts(self, parts: Sequence[Runs], deadline: float) -> Steps[tuple[TaskCounts, list[Runs]]]:
-        """Send one request per part, and return the total counts and the unfinished keys."""
+        """Send one request per part, and return the total counts and the parts of the unfinished keys."""
         counts: TaskCounts = TaskCounts()
         unfinished: list[Runs] = []
         for runs in parts:
@@ -119,7 +124,7 @@ class GroupFollower:
         return counts, unfinished
 
     def _pause(self, started_at: float, timeout_s: float, unfinished_count: int, keys: Iterable[int]) -> Steps[None]:
-        """Pause before the next poll, or raise `WaitTimeout`. `unfinished_count` is the number of unfinished `keys`."""
+        """Pause before the next poll. If the time is up, raise a `WaitTimeout` that describes the unfinished `keys`."""
         waited_s = self.now() - started_at
         if waited_s >= timeout_s:
             failure = yield from self._conversation.last_error(keys, timeout_s)
@@ -134,8 +139,9 @@ class GroupFollower:
         """Fetch statuses with results, halving the request if the results do not fit in one message."""
         if not keys:
             return []
+        timeout_s = max(deadline - self.now(), _STATUS_TIMEOUT_MIN_S)
         try:
-            return (yield from self._conversation.status(keys, True, max(deadline - self.now(), 0.5)))
+            return (yield from self._conversation.status(keys, True, timeout_s))
         except Refused:
             if len(keys) == 1:
                 raise
@@ -149,7 +155,9 @@ class GroupFollower:
         match state:
             case TaskState.DONE if status.is_result_gone:  # another node may still have the result
                 try:
-                    return EndedTask(key=key, state=state, result=(yield from self._conversation.result(key, 1.0)))
+                    return EndedTask(
+                        key=key, state=state, result=(yield from self._conversation.result(key, _RESULT_TIMEOUT_S))
+                    )
                 except (ResultGone, WaitTimeout) as error:
                     return EndedTask(key=key, state=state, error=error)
             case TaskState.DONE if status.result is not None and (why := lost_value(status.result)) is not None:
@@ -179,7 +187,7 @@ def _sum(one: TaskCounts, other: TaskCounts) -> TaskCounts:
     return TaskCounts(**{each.name: getattr(one, each.name) + getattr(other, each.name) for each in fields(TaskCounts)})
 
 
-def _only_ended(counts: TaskCounts) -> TaskCounts:
+def _only_finished(counts: TaskCounts) -> TaskCounts:
     return TaskCounts(done=counts.done, dead=counts.dead, cancelled=counts.cancelled, expired=counts.expired)
 
 

@@ -1,26 +1,20 @@
 """Admission control: `Capacity` says how many more tasks the executor could start now.
 
-A node keeps its backlog outside the executor, and *offers* it only the tasks that can start soon. The node asks
-`Capacity` for the *room* of a handler, which is the number of its tasks to offer. The answer is computed from a
-`Snapshot` of the scheduler, plus the tasks that were offered since. Nothing is computed until `room` is called, and
-then only for the handlers that are asked about or have queued tasks.
+A node keeps its backlog outside the executor, and offers it only the tasks that can start soon. The number of a
+handler's tasks to offer is that handler's *room*. It is computed on demand from a `Snapshot` of the scheduler, plus the
+tasks that were offered since.
 
-A *kind* is an optional name for a subset of a handler's tasks that is measured separately. The tasks of each handler
-and kind belong to a *lane*, which classifies them as short or long, and as CPU-bound or I/O-bound.
-
-Tasks run in the slots of a *pool* of worker processes. Each *source* of handlers, such as a plugin or a jar, has its
-own pools. The rules here mirror those by which `scheduling/sender.py` gives out slots:
+Tasks run in the slots of a *pool* of worker processes. How they may use the slots depends on their measured duration.
+The rules mirror those of `scheduling/sender.py`:
 
 - A short task may use any slot. Several are admitted for one slot, because each is over quickly.
-- Long tasks may use at most `long_slots` slots. The other slots, the pool's *reserve*, are kept for short tasks.
-- An *unknown* task, whose handler has not been measured yet, is treated like a long one. However, a few of them may run
-  in the reserve, and are then called *probes*.
+- Long tasks may use at most `long_slots` slots. The rest are short-only slots.
+- An *unknown* task, whose handler has not been measured enough, is treated like a long one. However, a few of them may
+  run in the short-only slots.
 
 Occupancy is counted in integers, as *load*. A long or unknown task has a load of one `SLOT`, and a short task has a
-fraction of that.
-
-A *batch handler* runs many tasks in one call. Slots and limits count its calls, so its room is a number of whole
-batches.
+fraction of that. For example, a pool with 4 slots that runs 3 long tasks has one `SLOT` free. That is room for 6 short
+tasks with a load of about `SLOT / 6` each.
 """
 
 from __future__ import annotations
@@ -55,6 +49,8 @@ class Capacity:
 
     `Executor.capacity` returns a new object that accounts for every task offered so far. It does not follow later
     changes, so use it for one round of decisions, on one thread. Do not construct it yourself.
+
+    A `kind` argument is an optional name for a subset of the handler's tasks that is measured separately.
     """
 
     __slots__ = (
@@ -84,11 +80,11 @@ class Capacity:
         self._uncounted = [*snapshot.queued, *offered]
         self._profiles: dict[HandlerKind, Profile] = {}
         self._pools: dict[Hashable, _PoolUse] = {}
-        # Totals of the tasks that have not started.
+        # The remaining fields are totals over the tasks that have not started.
         self._added_loads: dict[Hashable, int] = {}  # their load, under the keys of `Snapshot.loads`
         self._tokens_used: dict[str, int] = {}  # by handler: the tokens of its rate limit that they will use
         self._batched_tasks: dict[HandlerKind, int] = {}  # their number, for each batch handler
-        self._pending_shared_long = 0  # the number of long ones, in the pools that share one limit on long tasks
+        self._pending_shared_long = 0  # long tasks in the pools that share one limit on long tasks
 
     def room(self, handler: str, kind: str = "") -> int:
         """Return how many more tasks of a handler and kind could start now, or within about 25 ms of work.
@@ -99,7 +95,8 @@ class Capacity:
 
         Returns:
             The number of tasks. It is 0 if their slots are busy with long tasks, a concurrency or rate limit is reached,
-            the handler or its lane is paused, the handler is not loaded or has no workers, or memory is short.
+            the handler or its lane (its cost class) is paused, the handler is not loaded or has no workers, or memory
+            is short.
         """
         profile = self._profile(handler, kind)
         # A handler and kind is `isolated` while one of its queued tasks must run alone in a process.
@@ -187,45 +184,55 @@ class Capacity:
         return pool
 
     def _long_room(self, pool: _PoolUse) -> int:
-        """Return how many more long tasks fit outside the reserve."""
+        """Return how many more long tasks fit in the pool."""
         state = pool.state
         occupied = pool.long + pool.unknown
         room = state.long_slots - occupied
         # Process pools compete for the cores, so they share one limit: `long_slots` applies to all of them together.
         if state.is_shared:
             running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
+            shared_room = state.long_slots - running - self._pending_shared_long
             # A pool that has no long task gets one even if the shared limit is reached. This does not apply while
             # another admitted long task is waiting to start, because the extra task could take its slot.
-            guaranteed = int(pool.long == 0 and self._pending_shared_long == 0)
-            room = min(room, max(guaranteed, state.long_slots - running - self._pending_shared_long))
+            minimum = int(pool.long == 0 and self._pending_shared_long == 0)
+            room = min(room, max(minimum, shared_room))
         # Long tasks get the slots that short tasks do not use, but one long task may run even if there are none.
         short_slots = (pool.short_load + SLOT // 2) // SLOT  # rounded to the nearest slot
         not_used_by_short = max(int(pool.long == 0), state.slots - occupied - short_slots)
         return min(room, not_used_by_short, state.slots - occupied)
 
     def _unknown_room(self, pool: _PoolUse, handler_kind: HandlerKind) -> int:
-        """Return how many more unknown tasks fit outside the reserve, or else 1 if a probe may run in it."""
+        """Return how many more unknown tasks fit in the pool.
+
+        They use the long tasks' slots first. When those are full, one task of a handler and kind may run in a
+        short-only slot, as a *probe*. A pool runs at most `state.probes` probes.
+        """
         state = pool.state
         occupied = pool.long + pool.unknown
         room = state.long_slots - occupied
         # A probe is admitted only when all admitted long and unknown tasks have started. Otherwise it could start
-        # outside the reserve, in a slot promised to one of them.
+        # in a slot that was promised to one of them.
         have_all_started = occupied == state.long + state.unknown
         if room <= 0 and have_all_started and not self._current_load(handler_kind):
-            running_probes = pool.unknown - max(0, state.long_slots - pool.long)
+            unknown_in_long_slots = max(0, state.long_slots - pool.long)
+            running_probes = pool.unknown - unknown_in_long_slots
             room = int(running_probes < state.probes)
         return min(room, state.slots - occupied)
 
     def _batch_room(self, profile: Profile, calls: int) -> int:
-        """Convert the room of a batch handler from a number of `calls` to a number of tasks."""
-        size, counted_tasks = profile.batch_size, self._batched_tasks.get(profile.handler_kind)
+        """Convert the room of a batch handler from a number of `calls` to a number of tasks.
+
+        A batch handler runs up to `batch_size` tasks in one call. Slots and limits count calls, not tasks.
+        """
+        size = profile.batch_size
+        counted_tasks = self._batched_tasks.get(profile.handler_kind)
         calls = min(calls, max(0, self._total_room - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
         tasks = calls * size
         if counted_tasks is None:
-            # Tasks that are waiting for their batch to fill (*gathering*) take up part of the first new call.
+            # The `gathering` tasks are already waiting for their batch to fill, and take up part of the first new call.
             tasks -= self._snapshot.gathering.get(profile.handler_kind, 0)
         else:
-            # The last batch already counts as a call, so the tasks that would fill it need no further call.
+            # The last batch already counts as a call, so add the tasks that would fill it: 3 if it has 7 of 10.
             tasks += -counted_tasks % size
         return max(0, min(tasks, self._total_room))
 
@@ -235,7 +242,8 @@ class Capacity:
         A partly filled batch that is waiting for more tasks is not counted as a call until tasks are added to it here.
         Otherwise it would keep a slot from other handlers while it waits.
         """
-        size, before = profile.batch_size, self._batched_tasks.get(profile.handler_kind, 0)
+        size = profile.batch_size
+        before = self._batched_tasks.get(profile.handler_kind, 0)
         # The first count includes the tasks of that partly filled batch. Later counts have them in `before`.
         existing = before or self._snapshot.gathering.get(profile.handler_kind, 0)
         after = self._batched_tasks[profile.handler_kind] = existing + tasks

@@ -1,9 +1,11 @@
 """Converts values of unsupported types to plain values that msgpack can encode.
 
-A value that equals its plain form, such as a `numpy.int64`, `IntEnum` or `OrderedDict`, is always converted. Return
-values get lossy conversions too, because the handler's effect has already happened: a dataclass becomes a dict, and a
-`Path` a string. Arguments must arrive as the caller passed them, so they get such conversions only where
-`typed_values/` reverses them. `docs/use/handlers.md` lists the conversions.
+`equal_value` makes only conversions whose result equals the original, such as `numpy.int64` to `int` or `OrderedDict`
+to `dict`. It is used for a task's arguments, which must arrive as the caller passed them.
+
+`nearest_value` also makes lossy conversions: a dataclass becomes a dict, and a `Path` a string. It is used for return
+values, because the task has already done its work and should not fail over a type. `typed_values/` also uses it for
+arguments whose types it restores later. `docs/use/handlers.md` lists the conversions.
 """
 
 from __future__ import annotations
@@ -15,8 +17,8 @@ from enum import Enum
 from pathlib import PurePath
 from typing import Any
 
-_BASES: tuple[Any, ...] = (bool, int, float, str, bytes)
-_TEXT_MODULES = ("ipaddress", "pydantic.networks")  # addresses and URLs
+_SCALAR_TYPES: tuple[Any, ...] = (bool, int, float, str, bytes)
+_TEXT_MODULES = ("ipaddress", "pydantic.networks")  # their address and URL types are converted to strings
 DEPTH_MAX = 100
 
 
@@ -27,7 +29,7 @@ def equal_value(value: object, depth: int = 0) -> object:
 
 def nearest_value(value: object, depth: int = 0) -> object:
     """Convert like `equal_value`, and also replace other types with their closest plain form."""
-    if isinstance(value, Enum) and not isinstance(value, _BASES):
+    if isinstance(value, Enum) and not isinstance(value, _SCALAR_TYPES):
         return nearest_value(value.value, depth + 1)
     if isinstance(value, PurePath | time) or type(value).__module__ in _TEXT_MODULES:
         return value.isoformat() if isinstance(value, time) else str(value)
@@ -42,11 +44,13 @@ def nearest_value(value: object, depth: int = 0) -> object:
     return _convert_with(value, nearest_value, depth)
 
 
-def _key(name: object) -> object:
+def _convert_key(name: object) -> object:
     """Convert a dict key. Keys that do not become `str` or `int` are rejected later, during encoding."""
-    if isinstance(name, Enum) and not isinstance(name, _BASES):
+    if isinstance(name, Enum) and not isinstance(name, _SCALAR_TYPES):
         return name
-    return _convert_with(name, equal_value, 0) if not isinstance(name, tuple) else name
+    if isinstance(name, tuple):  # it would become a list, which cannot be a key
+        return name
+    return _convert_with(name, equal_value, 0)
 
 
 def _convert_with(value: object, convert_item: Callable[[Any, int], object], depth: int) -> object:
@@ -54,12 +58,12 @@ def _convert_with(value: object, convert_item: Callable[[Any, int], object], dep
     if depth > DEPTH_MAX:
         return value
     if isinstance(value, Mapping):
-        return {_key(name): convert_item(one, depth + 1) for name, one in value.items()}
+        return {_convert_key(name): convert_item(one, depth + 1) for name, one in value.items()}
     if isinstance(value, list | tuple):
         return [convert_item(one, depth + 1) for one in value]
-    for base in _BASES:
+    for base in _SCALAR_TYPES:
         if isinstance(value, base):
-            return base(value.value if isinstance(value, Enum) else value)  # str() of a member can be its name
+            return base(value.value if isinstance(value, Enum) else value)  # str() of an enum can be its name
     if type(value).__module__ == "numpy" and getattr(value, "shape", None) == () and not isinstance(value, date):
         return value.item()  # type: ignore[attr-defined]
     return value

@@ -1,24 +1,20 @@
 """Produces exactly one outcome per accepted task, from the reports and exits of runners.
 
 A *runner* is a worker process or remote worker. When it reports that tasks have ended, or exits, the tracker removes
-those tasks from the scheduler and records their outcomes. The scheduler gives up each task only once, so duplicate and
-late results are ignored. Outcomes are recorded before statistics are updated, so that a bug in the statistics cannot
-lose an outcome.
+those tasks from the scheduler and records their outcomes. A task can be removed only once, so duplicate and late
+results are ignored. Outcomes are recorded before statistics are updated, so that a bug in the statistics cannot lose an
+outcome.
 
 Two cases need more care:
 
-- The executor's caller *takes back* a task, by cancelling or withdrawing it. A queued task ends immediately. A task
-  that is already in a runner is *recalled*: the runner is asked to give it back if it has not started. If it finished
-  first, it gets its actual outcome. The status RETURNED means that a task never started.
-- A runner *abandons* a task, because it cannot stop the task's thread or coroutine. This matters if the task runs under
-  a *lease*, a time-limited right to run on this node. The outcome of such a task allows it to run elsewhere, so the
-  outcome is held back until the abandoned code stops or the runner exits.
+- The executor's caller *takes back* a task, for example to cancel it. A queued task ends immediately. If the task is
+  already in a runner, the tracker notes the request and waits for the runner's report: the task may never have started,
+  or it may have finished first, and then gets its actual outcome.
+- A runner *abandons* a task: it reports an outcome, such as a timeout, but cannot stop the task's thread or coroutine.
+  A task with a `lease` (a time-limited right to run on this node) must not run twice concurrently, and reporting its
+  outcome would let another node start it. That outcome is held back until the code stops or the runner exits.
 
-Names used throughout:
-
-- `seq` is the caller's ID for a task, and `number` is the scheduler's ID for it while it is in a runner.
-- `runner` is a runner's ID, and `source` is the handler code that the runner has loaded, such as a plugin.
-- `kind` names a subset of a handler's tasks that is measured separately. A `Sample` is the measurement of one run.
+A task has two IDs: `seq` is the caller's, and `number` is the scheduler's while the task is in a runner.
 """
 
 from __future__ import annotations
@@ -52,7 +48,10 @@ _HANDLER_KIND = itemgetter(*(Task._fields.index(name) for name in ("handler", "k
 
 
 class RunReport(NamedTuple):
-    """The handlers whose runs succeeded or failed in a runner of `source`. `failed` has one entry per failure."""
+    """The handlers whose runs succeeded or failed in one runner.
+
+    `source` is the handler code that the runner has loaded, such as a plugin. `failed` has one entry per failure.
+    """
 
     source: Source
     succeeded: Collection[str]
@@ -79,9 +78,9 @@ class OutcomeTracker:
     Attributes:
         finished_checks: Number of checks that have finished since the start.
         counts: Number of outcomes by status since the start.
-        is_stopping: Tasks that have not started end as RETURNED instead of being requeued.
+        is_stopping: Whether unstarted tasks end as RETURNED (never started) instead of being requeued.
         reports: Recent runs by source, from which `SourceVersions` decides whether to roll back a new version.
-        needs_successes: `reports` includes successful runs as well as failed ones.
+        needs_successes: Whether `reports` includes successful runs as well as failed ones.
         deaths: Deaths still to be sent to a live worker for its `on_failure` hooks. The last `DEATHS_MAX` are kept.
         run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `RUN_TIME_MIN_S`.
     """
@@ -117,7 +116,7 @@ class OutcomeTracker:
         self._displaced.update((task.seq, task) for task in tasks)
 
     def stop(self) -> None:
-        """Return all queued tasks. From now on, tasks that are recalled from runners are returned too."""
+        """End all queued tasks as RETURNED, and from now on also the tasks that runners give back unstarted."""
         self.is_stopping = True
         queued, self._displaced = self._displaced, {}
         queued.update((task.seq, task) for task in self._scheduler.take_all())
@@ -155,9 +154,9 @@ class OutcomeTracker:
     ) -> tuple[list[Task], list[tuple[int, int]]]:
         """End the matching queued tasks with the status `unstarted_status`.
 
-        Return those tasks, and `(runner, number)` for the matching tasks that are already in runners. The executor must
-        then recall or interrupt the latter, and any that has not started also ends as `unstarted_status`. One that is
-        still running after `kill_after_s` is listed by `overdue`.
+        Return two lists: those queued tasks, and `(runner, number)` for each matching task that is already in a runner.
+        The executor must ask the runner to give that task back or interrupt it. If it has not started, it also ends as
+        `unstarted_status`. If it is still running after `kill_after_s`, `overdue` lists it.
         """
         queued = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now)
         for task in queued:
@@ -170,7 +169,7 @@ class OutcomeTracker:
         return queued, sent
 
     def hold(self, lease: int, now: float) -> None:
-        """Record that this node now holds `lease`. Queued tasks that need any other lease end as RETURNED."""
+        """End as RETURNED the queued tasks that need a lease other than `lease`, which is now the current one."""
         # A task's `lease` is 0 if it needs none.
         for task in self._scheduler.backlog.withdraw(lambda task: task.lease not in (0, lease), now):
             self.end(task, Status.RETURNED)
@@ -194,7 +193,7 @@ class OutcomeTracker:
         """Record tasks that returned `None` and printed nothing.
 
         `samples` covers only the runs that were measured. Each row is a task number followed by the fields of a
-        `Sample`.
+        `Sample`, the measurements of one run.
         """
         tasks_or_none = self._scheduler.ended(runner, numbers, now)  # None for a task that has already ended
         tasks = [task for task in tasks_or_none if task is not None]
@@ -209,7 +208,8 @@ class OutcomeTracker:
         if self.needs_successes:
             self._report_runs(runner, {task.handler for task in tasks}, ())
         self.counts[Status.DONE] += len(tasks)
-        # Update the statistics, with a shortcut for tasks that all have the same handler and kind.
+        # Statistics are kept by handler and *kind*, a named subset of the handler's tasks. The first branch is a
+        # shortcut for tasks that all have the same handler and kind.
         kinds = set(map(_HANDLER_KIND, tasks))
         if len(kinds) == 1:
             ((handler, kind),) = kinds
@@ -275,11 +275,11 @@ class OutcomeTracker:
                     interrupted[task.handler] += 1
                 if sample:
                     samples.append((task, sample))
-            # Hold the outcome back or record it. A task that was taken back unstarted gets the requested status.
             if is_abandoned and task.lease:
                 is_any_held = True
                 self._held_back.setdefault(runner, {})[number] = outcome
                 continue
+            # A task that was taken back before it started gets the status that the caller requested.
             unstarted_status = self._pop_taken_back(number) if self._taken_back else None
             if unstarted_status is not None and outcome.status is Status.RETURNED:
                 outcome = outcome._replace(status=unstarted_status)
@@ -409,10 +409,10 @@ class OutcomeTracker:
         """End the tasks of a batch handler's call that took its process down. This counts as one failed run."""
         ended = zip(numbers, self._scheduler.ended(runner, numbers, now), strict=True)
         tasks = {number: task for number, task in ended if task is not None}
-        # A template for every task's outcome, marked as the failure of the whole batch.
+        # The template for every task's outcome. Its `fault` says that the whole batch failed, so the task may rerun.
         template = as_shared(Outcome(0, 0, status, error=why), len(tasks))
         for number, task in tasks.items():
-            # That mark is in `fault`, and lets the task run again. A task that was taken back must not get it.
+            # A task that was taken back must not rerun, so it gets no `fault`.
             fault = template.fault if self._pop_taken_back(number) is None else None
             self._add(template._replace(seq=task.seq, key=task.key, fault=fault))
         first = next(iter(tasks.values()))

@@ -8,7 +8,7 @@ Input from a worker is untrusted. Oversized values are truncated or rejected, an
 fail only their own task. Results are converted to the messages of a local worker process (`runners/messages.py`).
 
 A *check* is a function that tells whether a task's effect has already happened. The executor treats it as a handler
-named "check of <handler>". On the wire, it is a run of that handler with `is_question` set, and its result is an
+named "check of <handler>". On the wire, it is a run of <handler> itself with `is_question` set, and its result is an
 `answer`.
 """
 
@@ -239,7 +239,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
     sample: list[object] | None = None
     if 0.0 < wall_s < 1e9 and 0.0 <= cpu_s < 1e9:  # excludes unmeasured runs, NaN and absurd values
         # The fields of a `Sample`: wall, CPU and blocked time, then zeros for what remote workers do not measure.
-        # The last field says that other tasks in the same process may have affected the measurements.
+        # The last field, `exact`, is false because other tasks in the same process may have affected the measurements.
         sample = [wall_s, cpu_s, max(0.0, wall_s - cpu_s), 0.0, 0.0, 0, 0.0, False]
     return [
         end.number,

@@ -18,9 +18,9 @@ from quorate.executor import encode_arguments
 
 HANDLERS = "quorate.cluster.chaos.load.handlers"  # not imported here, because that would register the handlers
 BANK_VARIABLE = "QUORATE_CHAOS_BANK"  # environment variable with the address of the accounts
-# The handler of *special* tasks exists only on the node that has this environment variable. The other nodes must pass
-# these tasks to that node.
+# Only the node with this environment variable has the handler of SPECIAL tasks, so the others must pass them to it.
 SPECIAL_VARIABLE = "QUORATE_CHAOS_SPECIAL"
+
 # The relative frequency of each type of task
 WEIGHTS = {
     TaskType.AT_LEAST_ONCE: 40,
@@ -31,27 +31,40 @@ WEIGHTS = {
     TaskType.DELAYED: 10,
     TaskType.CANCELLED: 3,
     TaskType.LIMITED: 5,
-    TaskType.BACKLOGGED: 4,  # slightly more than its rate limit allows
+    TaskType.BACKLOGGED: 4,  # these arrive slightly faster than their rate limit lets them run
     TaskType.SPECIAL: 8,
     TaskType.ORDER_KEY: 8,
     TaskType.USER_HANDLER: 20,  # only if the user gave a handler
 }
-DELAY_S = (0.5, 5.0)  # the range of the delays of delayed tasks
-CANCEL_S = 3.0  # delay of the tasks that are cancelled right after their submit
-LIMIT = 2  # the concurrency limit of limited tasks
-LIMITED_S = 0.1  # the duration of each limited task
-# Tasks that share an *order key* must run one at a time, in submit order.
-ORDER_KEYS = 4
-ORDERED_TASK_S = 0.05  # the duration of each task that has an order key
-FAILING_SHARE = 0.1  # the fraction of tasks with an order key that fail their first attempt
-BACKLOG_TASKS = 3000  # rate-limited tasks that are submitted before the first fault, and form the *backlog*
+
+# Tasks work for `SHORT_S`, or with probability `LONG_SHARE` for `LONG_S`, unless their type has its own duration.
+SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03
+
+# SLOW tasks last about as long as it takes to take over the tasks of a silent node (11 s or more), or longer.
+SLOW_S = (10.0, 20.0)  # the range of their durations
+
+# UNIQUE tasks are submitted with an idempotency key, `NewTask.unique`.
+SUBMITS_PER_VALUE = 3  # the average number of submits with the same idempotency key
+
+DELAY_S = (0.5, 5.0)  # the range of the delays of DELAYED tasks
+CANCEL_S = 3.0  # the delay of CANCELLED tasks, which are cancelled right after they are submitted
+
+LIMIT = 2  # the concurrency limit of LIMITED tasks
+LIMITED_S = 0.1  # their duration
+
+# ORDER_KEY tasks that have the same `NewTask.order_key` must run one at a time, in submit order.
+ORDER_KEYS = 4  # the number of different order keys
+ORDERED_TASK_S = 0.05  # the duration of each task
+FAILING_SHARE = 0.1  # the fraction of these tasks that fail their first attempt
+
+# BACKLOGGED tasks wait behind a rate limit until the faults are over.
+BACKLOG_TASKS = 3000  # how many are submitted before the first fault
 BACKLOG_PER_MINUTE = 100  # their rate limit
-# Some special tasks are too large to be passed between nodes in a message, and must be read from Kafka. They also fill
-# the task topic, which makes the cluster copy the waiting backlog to the end of its partitions.
+
+# `LARGE_SHARE` of the SPECIAL tasks are padded with `LARGE_BYTES`, which tests two things. Such a task is too large to
+# be passed between nodes in a message, so it must be read from Kafka. The padding also fills the task topic, which
+# makes the cluster copy the waiting BACKLOGGED tasks to the end of their partitions.
 LARGE_BYTES, LARGE_SHARE = 200_000, 0.05
-SUBMITS_PER_VALUE = 3  # the average number of submits with the same unique value (idempotency key)
-SHORT_S, LONG_S, LONG_SHARE = 0.002, 0.3, 0.03  # task durations, and the fraction of long tasks
-SLOW_S = (10.0, 20.0)  # the range of slow tasks' durations; a silent node's tasks are taken over after 11 s or more
 
 
 def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> tuple[TaskType, NewTask]:
@@ -88,8 +101,8 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
     name = "chaos_at_most_once" if task_type is TaskType.AT_MOST_ONCE else "chaos_append"
     arguments = encode_arguments((str(effects), task_type.value, number, work_s), {})
     if task_type is TaskType.UNIQUE:
-        # Roughly the number of unique submits so far, taking the weight as a percentage. The set of values grows with
-        # this number, so that values keep repeating.
+        # Estimate how many UNIQUE tasks have been drawn so far, taking their weight as a percentage. The idempotency
+        # key is drawn from a range that grows with this estimate, so that both new and repeated keys keep occurring.
         submits = number * WEIGHTS[TaskType.UNIQUE] // 100
         return task_type, NewTask(
             handler=name, arguments=arguments, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
@@ -105,11 +118,11 @@ def backlog_task(number: int, effects: Path) -> NewTask:
 
 
 def read_effects(path: Path) -> list[Effect]:
-    """Parse the effects file. Some lines have a fifth column, the run's start time; otherwise `began_s` is 0."""
+    """Parse the effects file. Some lines have a fifth column, the time at which the handler started."""
     if not path.exists():
         return []
-    # Without a fifth column, `began` is empty, and `float()` without an argument is 0.
     rows = (line.split() for line in path.read_text(encoding="utf-8").splitlines())
+    # Without a fifth column, `began` is empty, and `float()` without an argument is 0.
     return [
         Effect(at_s=float(at), key=int(key), number=int(number), task_type=TaskType(task_type), began_s=float(*began))
         for at, key, number, task_type, *began in rows
