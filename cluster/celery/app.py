@@ -293,11 +293,13 @@ class Celery:
         """
         prefix = prefix_of(self.main)
         self._finish_loading()
-        periodic = self._collect_periodic_tasks()  # first, because a receiver may also change `beat_schedule`
+        # This comes first because it sends signals, whose receivers may change `beat_schedule`.
+        periodic = self._collect_periodic_tasks()
         configured = {name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()}
         entries = configured | periodic
         desired = [self._schedule(entry, prefix) for entry in entries.values()]
         schedules = self.client.schedules
+        # Only the names are needed, so ask for no upcoming fire times.
         existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
         if (database := self._database_schedules) is not None:
             database.store(entries.values(), str(self.timezone))
@@ -307,6 +309,7 @@ class Celery:
         elif django_beat.is_configured(self) and any(
             name.startswith(prefix + django_beat.ROW_PREFIX) for name in existing
         ):
+            # The cluster has schedules from database rows, but this process cannot use django-celery-beat.
             raise Refused(f"the schedules from the database would be removed, because {django_beat.NEEDS_ALIAS}")
         removed = sorted(set(existing) - {schedule.name for schedule in desired})
         # `add_made` stores the schedule, and returns whether it was new or different.
@@ -316,7 +319,10 @@ class Celery:
         return ScheduleChanges(changed, removed)
 
     def _collect_periodic_tasks(self) -> dict[str, Entry]:
-        """Return the entries from `add_periodic_task`. Those of signal receivers are not kept for the next call."""
+        """Send the setup signals, whose receivers may call `add_periodic_task`, and return all periodic entries.
+
+        The entries that the receivers added are then forgotten, because the next call sends the signals again.
+        """
         added_directly = dict(self._periodic_entries)
         try:
             self.on_after_configure.send(self)
@@ -383,7 +389,7 @@ class Loader(NamedTuple):
 
 @on_modules_loaded
 def load_applications() -> None:
-    """Import the task modules of all applications when a worker starts, including applications that they create."""
+    """Import the task modules of all applications at worker start, even of applications that those modules create."""
     for app in applications:
         app._finish_loading()
 

@@ -1,12 +1,16 @@
-"""Applies the loading, replacing and unloading of handler sources to the handler table, queues and runners.
+"""Keeps a running executor in step with its handler code as that code is loaded, replaced and unloaded.
 
-A *source* is a unit of handler code, such as a set of modules, a plugin or a jar, and has its own *runners* (worker
-processes). A new version starts on *trial*: its handlers are *unproven* until they have succeeded once, and it is
-rolled back if one keeps failing.
+A *source* is a unit of handler code, such as a set of modules, a plugin or a jar. Each version of a source has its own
+*runners* (worker processes).
 
-`SourceVersions` decides which versions and handlers are active, and this module updates the rest of the executor. A
-queue moves to the source that now provides its handler. Queued tasks of a removed handler end as UNKNOWN_HANDLER,
-because another node may have it. Runners of an obsolete version finish their tasks and exit.
+`SourceChanges` passes each event to `SourceVersions`, which decides which versions are active. `_synchronize` then
+applies that decision:
+
+- The handler table gets the handlers of the active versions.
+- Each queue moves to the source that now provides its handler.
+- If no source provides the handler any more, its queued tasks end as UNKNOWN_HANDLER. The cluster treats such tasks as
+  never started, so a node that still has the handler can run them.
+- Runners of an obsolete version finish their tasks and exit.
 """
 
 from __future__ import annotations
@@ -30,9 +34,9 @@ SWEEP_S = 0.05  # interval between searches for queued tasks of removed handlers
 class SourceChanges:
     """Applies changes of sources. Used only by the thread of the executor's main loop.
 
-    `guarantee` is the delivery guarantee for handlers that declare none, and `is_up` returns whether the executor has
-    finished starting. This class validates handlers against the guarantee only if they load after the start. The
-    program that starts the executor validates the initial handlers.
+    Args:
+        guarantee: The delivery guarantee for handlers that declare none.
+        is_up: Returns whether the executor has finished starting.
     """
 
     def __init__(
@@ -48,12 +52,12 @@ class SourceChanges:
         self._versions, self._table = versions, table
         self._scheduler, self._outcomes = scheduler, outcomes
         self._guarantee, self._is_up = guarantee, is_up
-        self._unproven: frozenset[str] = frozenset()
+        self._unproven: frozenset[str] = frozenset()  # handlers that have yet to succeed in a new version
         self._removed: set[str] = set()  # names of removed handlers
-        self._swept_at_s = 0.0
+        self._swept_at_s = 0.0  # when `_end_orphaned_tasks` last ran
 
     def add(self, source: Source, now: float, *, trial: bool = True) -> None:
-        """Add a source, or a new version of a source. Without `trial`, failing runs do not roll the version back."""
+        """Add a source, or a new version of one. With `trial`, the version is rolled back if its first runs fail."""
         if self._versions.add(source, trial=trial):
             self._scheduler.add(source)
             self._synchronize(now)
@@ -71,14 +75,16 @@ class SourceChanges:
 
     def last_runner_left(self, source: Source, now: float) -> None:
         """Handle the loss of a remote source's last runner. Its tasks move to other sources if possible, or wait."""
-        self._versions.demote(source.name)
+        self._versions.demote(source.name)  # other sources now take precedence for its handler names
         self._synchronize(now)
 
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
         """Record that a runner has loaded a source. Reject it if a handler cannot meet the default guarantee."""
         try:
-            for handler in declared if self._is_up() else ():
-                handler.promises(default=self._guarantee)  # raises if the handler would be exactly-once without a check
+            if self._is_up():  # the initial handlers are validated by the program that starts the executor
+                for handler in declared:
+                    # Raises if the handler would be exactly-once, but has no check to detect an earlier run's effect.
+                    handler.promises(default=self._guarantee)
         except HandlerError as error:
             why = f"the default guarantee is '{self._guarantee}', but {error}"
             self._versions.failed(source, why)
@@ -92,18 +98,19 @@ class SourceChanges:
         self._synchronize(now)
 
     def turn(self, now: float) -> None:
-        """Pass recent successes and failures to `SourceVersions`, and apply its decisions.
+        """Report recent runs to `SourceVersions`, which may then accept a new version or roll it back.
 
         The main loop calls this once per iteration.
         """
         if self._removed and now - self._swept_at_s >= SWEEP_S:
             self._end_orphaned_tasks(now)
-        # `needs_successes` is set during a trial, and while any handler's latest run has failed.
+        # Failed runs are always reported. Successful runs matter (`needs_successes`) only while a new version is on
+        # trial or a handler's latest run has failed, so usually there is nothing to do.
         if not (self._outcomes.reports or self._outcomes.needs_successes):
             return
         reports, self._outcomes.reports = self._outcomes.reports, []
-        for report in reports:
-            self._versions.ran(*report)
+        for source, succeeded, failed in reports:
+            self._versions.ran(source, succeeded, failed)
         self._versions.tick(now)
         self._outcomes.needs_successes = self._versions.needs_successes
         if self._versions.obsolete or self._versions.unproven() != self._unproven:
@@ -112,20 +119,26 @@ class SourceChanges:
     def _end_orphaned_tasks(self, now: float) -> None:
         """End the queued tasks of removed handlers. This is repeated, because a dying runner can requeue more."""
         self._swept_at_s = now
-        for task in self._scheduler.backlog.take(self._removed) if self._removed else ():
+        if not self._removed:
+            return
+        for task in self._scheduler.backlog.take(self._removed):
             self._outcomes.end(task, Status.UNKNOWN_HANDLER, f"handler {task.handler!r} was unloaded from this node")
 
     def _synchronize(self, now: float) -> None:
         """Update the handler table, the queues and the runners to match the active versions."""
-        # Submitted functions need a Python source to run in, so add an empty one if there is none.
+        # Functions from `add_function` run in the first Python source. If there is none, an empty one is added here.
         function_source = self._versions.for_functions
         if self._table.functions and self._versions.add(function_source):
             self._scheduler.add(function_source)
-        self._removed.update(self._table.replace_all(self._versions.active_handlers(), function_source))
-        self._removed -= self._table.handlers_and_checks.keys()
+
+        newly_removed = self._table.replace_all(self._versions.active_handlers(), function_source)
+        self._removed.update(newly_removed)
+        self._removed -= self._table.handlers_and_checks.keys()  # a handler that was removed earlier may be back
+
         self._unproven = self._versions.unproven()
         self._scheduler.reassign_queues(now, self._unproven)
         self._end_orphaned_tasks(now)
+
         obsolete, self._versions.obsolete = self._versions.obsolete, []
         for source in obsolete:
             self._scheduler.drop(source, now)

@@ -1,27 +1,23 @@
 """The scheduler: decides which task runs where, and which workers are started or stopped.
 
-It does no I/O. The executor's main loop reports events to it, and then carries out its `instructions`.
+It does no I/O. The executor's main loop reports events to it, with methods that are mostly named after the event
+(`ready`, `ended`, `gone`). The loop then calls `instructions`, and carries out the result.
 
-Tasks run in *runners*, which are worker processes or remote workers. A runner loads one *source*, a set of handlers
-that are deployed together. Its *form* says how it runs tasks: one at a time, in threads or in an event loop. The
-runners with the same source and form are a *pool*.
+Tasks run in *runners*, which are worker processes or remote workers. Runners that have loaded the same handler code
+(`Source`) and run tasks in the same way (`Form`: one at a time, in threads or in an event loop) are a *pool*.
 
-Tasks are put into queues by handler and *kind*, a named subset of the handler's tasks. Each queue is in one of its
-pool's four *lanes*: CPU-bound or I/O-bound, and short or long. The queue's *label* names that lane, and is learned from
-measured runs. Tasks leave a lane in *batches*, each of which is sent to one slot of a runner.
+A task first waits in a queue of its handler. The queue is in one of its pool's four *lanes*: CPU-bound or I/O-bound,
+and short or long. Measured runs decide which lane, and that decision is the queue's `Label`. When a runner has a free
+slot, it is sent a *batch* of one or more tasks from a queue.
 
 `Scheduler` mostly routes each event to its parts, which append to one shared list of instructions:
 
 - `Backlog` holds the queued tasks and enforces the limits.
 - `Sender` chooses the next batch for each free slot.
 - `OverrunWatch` looks for running tasks that take too long.
-- `Upkeep` decides how many runners and slots each pool has. Starting and resizing runners to match is *staffing*.
+- `Upkeep` decides how many runners and slots each pool has, and starts or resizes runners to match (`staff`).
 - `RunTally` counts the runs of each handler.
-- `CapacityView` (`view`) describes the free capacity to callers that keep their own backlog. Its `revision` must be
-  incremented whenever handlers, labels or limits change.
-
-In this module, `runner` is a runner's ID, and `record` is what the scheduler knows about that runner, including the ID
-as `record.number`. Any other `number` identifies a task while it is in a runner.
+- `CapacityView` describes the free capacity to callers that keep their own backlog.
 """
 
 from __future__ import annotations
@@ -56,11 +52,14 @@ DEATH_COST_S = 0.2
 class Scheduler:
     """Schedules the tasks of one executor.
 
+    Methods identify a runner by its ID, `runner`. They identify a task that has been sent to a runner by its `number`,
+    a temporary ID for as long as the task is there.
+
     Args:
         handlers: The executor's live mapping of declarations.
         workers: Number of long tasks that may run concurrently in processes.
         source: The first source, whose runners start before any task arrives. Use `add` for others.
-        uses_admission: Whether the caller offers only tasks that `Capacity` has admitted. See `Sender`.
+        uses_admission: Whether the caller offers only as many tasks as can start (admission control).
     """
 
     def __init__(
@@ -86,21 +85,26 @@ class Scheduler:
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
         self._sender.uses_admission = uses_admission
+        # Increment `view.revision` whenever handlers, labels or limits change.
         self.view = CapacityView(labels, handlers, self.backlog)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
-        self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}
+        self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
         self._last_runner_id = 0
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._needs_staffing = True  # set whenever runners may have to be started or resized
         self._is_stopping = False
-        self._deferred_error: Exception | None = None
-        self._refreshed_s = self._sized_s = -1.0
+        self._deferred_error: Exception | None = None  # caught in `ended` or `returned`, raised by `instructions`
+        self._refreshed_s = -1.0  # when `tick` last did the work that is due every `REFRESH_S`
+        self._sized_s = -1.0  # likewise for `SIZING_S`
         self.tune(limits or Limits(), 0.0)
 
     # Runners. Events about a runner that is gone are ignored.
 
     def add(self, source: Source) -> None:
-        """Add a source. It has one runner until it gets tasks, but a new version inherits the old version's size."""
+        """Add a source, which has one runner until it gets tasks.
+
+        A new version of an existing source starts at the size of the old version instead.
+        """
         self._upkeep.add(source, is_warm=False)
         self._needs_staffing = True
 
@@ -173,7 +177,7 @@ class Scheduler:
     ) -> None:
         """Handle a heartbeat, which arrives twice per second.
 
-        `stuck` is the number of the task that blocks its event loop, or 0.
+        `stuck` identifies the task that blocks the runner's event loop, and is 0 if no task does.
         `abandoned` counts the tasks that ignored an interrupt and are still running.
         """
         if runner not in self._runners:
@@ -215,11 +219,12 @@ class Scheduler:
                     record.last_ended = batch
                     self._sender.ended(pool, record, batch, count, now, is_over=is_over)
                     self._upkeep.count_finished(record, batch.queue.handler, count, now)
-        except Exception as error:  # `instructions` raises it later, after these tasks have their outcomes
+        except Exception as error:
+            # An internal error. The caller still needs the tasks to record their outcomes, so raise it later.
             self._deferred_error = error
             for batch, _, is_over in groups:
                 if batch is not None and is_over:
-                    batch.forget()
+                    batch.forget()  # the batch may still be listed in `record`, so mark all its tasks as ended
         # Join the groups' tasks. Those of a single group are returned without copying them.
         return groups[0][1] if len(groups) == 1 else [task for _, tasks, _ in groups for task in tasks]
 
@@ -247,7 +252,10 @@ class Scheduler:
     def measured(
         self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float, *, timed_out: int = 0
     ) -> None:
-        """Record `count` finished runs, of which `samples` were measured, and update the label and adaptive limit."""
+        """Record `count` finished runs, of which `samples` were measured, and update their queue's label and limit.
+
+        `kind` names the subset of the handler's tasks that the runs belong to.
+        """
         self.tally.ran(handler, samples, count)
         self._apply_label_changes(self.labels.observe(handler, kind, samples, count, now), now)
         queue = self.backlog.find(handler, kind)
@@ -257,8 +265,8 @@ class Scheduler:
             self.backlog.update_known(queue, now)
         if queue.form is not Form.PROCESS:
             pool = self.backlog.pool_of(queue)
-            # True if the queue's adaptive concurrency limit has changed.
-            if self._upkeep.measured(pool, queue, samples, count, timed_out, now):
+            concurrency_limit_changed = self._upkeep.measured(pool, queue, samples, count, timed_out, now)
+            if concurrency_limit_changed:
                 self.backlog.unblock_handler(handler, now)
 
     def inspect_running(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
@@ -266,12 +274,12 @@ class Scheduler:
         if runner in self._runners:
             pool, record = self._runners[runner]
             # When tasks turn out to be long, the pool may get extra slots (`spares`) to keep serving short ones.
-            spares, running_long = pool.spares, pool.running_long
+            spares_before, running_long_before = pool.spares, pool.running_long
             self._apply_label_changes(self._overrun_watch.inspect_running(pool, record, running, now), now)
-            if pool.running_long != running_long:
+            if pool.running_long != running_long_before:
                 for batch in record.batches:
                     self.backlog.update_loads(pool, batch)
-            if pool.spares != spares:
+            if pool.spares != spares_before:
                 self._needs_staffing = True
 
     def take_all(self) -> list[Task]:
@@ -280,7 +288,7 @@ class Scheduler:
         return self.backlog.take()
 
     def find(self, seqs: Collection[int]) -> list[tuple[int, int]]:
-        """Return `(runner, number)` for each of these tasks that is in a runner. A `seq` is the caller's task ID."""
+        """Look up tasks by the caller's own IDs (`Task.seq`). Return `(runner, number)` for those in a runner."""
         return [
             (runner, number)
             for runner, (_, record) in self._runners.items()
@@ -339,8 +347,8 @@ class Scheduler:
         if now - self._sized_s >= SIZING_S:
             self._sized_s = now
             self.backlog.forget_idle(now)
-            self._upkeep.forget(self.backlog.queues())
-            self.view.update_outside_backlogs()
+            self._upkeep.forget(self.backlog.queues())  # keeps concurrency limits only for the remaining queues
+            self.view.update_outside_backlogs()  # counts the tasks that still wait in the caller's own backlog
             self._upkeep.tick(now)
             self._needs_staffing = True
 
@@ -351,8 +359,11 @@ class Scheduler:
         """
         if self._deferred_error is not None:
             raise self._deferred_error
-        self.backlog.update_gathering(now)  # also while stopping, or `gathers_until_s` would stay in the past
+        # A handler that takes many tasks per call waits until a deadline to gather them. Update those deadlines even
+        # while stopping, because the main loop does not sleep while one of them is in the past.
+        self.backlog.update_gathering(now)
         if not self._is_stopping:
+            # `start_s` is when the backoff after a runner's failed start ends.
             if self._needs_staffing or self.backlog.needs_runners or now >= self._upkeep.start_s:
                 self._needs_staffing = self.backlog.needs_runners = False
                 self._upkeep.staff(now)  # decides which runners to start or resize; new ones are indexed below
@@ -404,7 +415,7 @@ class Scheduler:
         return [number for number, _ in record.tasks()]
 
     def runs_batch_handler(self, runner: int) -> bool:
-        """Return whether a runner's unfinished tasks are those of one call of a batch handler."""
+        """Return whether a runner's unfinished tasks are one call of a handler that takes many tasks per call."""
         if runner not in self._runners:
             return False
         _, record = self._runners[runner]

@@ -43,7 +43,7 @@ def traced_batch(call: HandlerCall, tasks: Sequence[Sequence[Any]]) -> Callable[
 
 def _span(task: Sequence[Any]) -> AbstractContextManager[object]:
     _, key, attempt, name, *_, trace, _ = task
-    # A *check* verifies whether a handler's effect has happened. For a check, this is that handler's name.
+    # The task may be a *check*, which verifies whether a handler's effect has happened. `checked` names that handler.
     checked = checked_handler(name)
     return traces.run_span(
         "run" if checked is None else "check",

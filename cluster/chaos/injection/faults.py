@@ -25,7 +25,7 @@ from quorate.cluster.local.processes import send_signal
 
 # Ranges from which the planner draws a fault's duration, in seconds.
 DOWN_S = (0.2, 6.0)  # for a process that is killed or exits
-# For most other faults. It includes durations both below and above an election and a Kafka session timeout of 6 s.
+# For most other faults, which may thus be shorter or longer than a Raft election and Kafka's session timeout (6 s).
 PAUSED_S = (0.5, 10.0)
 # For a frozen node. After 11 s it loses its lease, and others take over the tasks that its workers still run.
 FROZEN_S = (0.5, 20.0)
