@@ -1,8 +1,12 @@
-"""Implements `app.conf`, with a warning for each unsupported setting that would change behavior.
+"""Implements `app.conf` for Celery applications that run on Quorate.
 
-Every name is stored, so an application can read back its own settings. Names from before Celery 4 and names with a
-namespace prefix are converted to the current lowercase names. The source of `config_from_object` is read on first use,
-because Django may not be set up earlier.
+A setting has up to three spellings: the current name (`task_acks_late`), the name from before Celery 4
+(`CELERY_ACKS_LATE`), and the name with a namespace prefix (`CELERY_TASK_ACKS_LATE`). All are stored under the current
+name. Unknown settings are stored too, so that an application can read back its own. The settings in `IGNORED` would
+change Celery's behavior but have no effect here, so they cause a warning.
+
+`app.config_from_object` supplies a *source*: a function that returns the settings of a module or object. It is not
+called until the settings are first needed, because Django may not be set up earlier.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ DEFAULTS: dict[str, Any] = {
     "timezone": None,
     "worker_max_tasks_per_child": None,
 }
-HANDLER_SETTINGS = frozenset(  # settings that affect how tasks are declared
+HANDLER_SETTINGS = frozenset(  # when one of these changes, the application declares its tasks again
     {
         "task_acks_late",
         "task_default_rate_limit",
@@ -83,13 +87,13 @@ OLD_NAMES = {
     "ENABLE_UTC": "enable_utc",
     "TIME_ZONE": DJANGO_ZONE,
 }
-ROUTING = "every node runs the tasks of the modules that its --handlers option names"
-IGNORED = {  # the alternative to each ignored setting
+_ROUTING_ADVICE = "every node runs the tasks of the modules that its --handlers option names"
+IGNORED = {  # each ignored setting, with the advice that its warning gives
     "result_backend": "the cluster stores results, for as long as `quorate node --result-ttl-s` specifies",
     "result_expires": "set the lifetime of results with `quorate node --result-ttl-s`",
     "task_annotations": "set the options on the tasks themselves",
-    "task_queues": ROUTING,
-    "task_routes": ROUTING,
+    "task_queues": _ROUTING_ADVICE,
+    "task_routes": _ROUTING_ADVICE,
     "worker_concurrency": "a node adjusts its concurrency automatically; `quorate node --workers N` limits its processes",
     "worker_max_memory_per_child": "use `quorate node --worker-memory-mb`, or worker_max_tasks_per_child",
 }
@@ -98,8 +102,8 @@ IGNORED = {  # the alternative to each ignored setting
 class Settings:
     """An application's settings, readable and writable as attributes or as items.
 
-    A value that was set directly wins over the source of `config_from_object`, which wins over the default. `changed`
-    is called with the names that may have a new value, and `warn` with each warning.
+    A value that was set directly overrides a value from the source, which overrides the default. `changed` is called
+    with the names of the settings that may have a new value, and `warn` with each warning.
     """
 
     def __init__(self, changed: Callable[[set[str]], None], warn: Callable[[str], None]) -> None:
@@ -124,13 +128,19 @@ class Settings:
         vars(self)["_source"] = source
 
     def load(self) -> None:
-        """Read the source if it is new. Concurrent threads each read it, so none continues without the settings."""
+        """Read the source, unless it has been read already.
+
+        The source is marked as read only at the end. A thread that arrives meanwhile therefore reads it too, and does
+        not continue with missing settings.
+        """
         source = self._source
-        if source is None or self._loading.get():  # a source that reads a setting itself gets the values known so far
+        # `_loading` prevents recursion if the source itself reads a setting. That read gets the values known so far.
+        if source is None or self._loading.get():
             return
         token = self._loading.set(True)
         try:
-            before, found = self._loaded, self._settings_in(source())
+            before = self._loaded
+            found = self._settings_in(source())
             vars(self)["_loaded"] = found
             self._notify(before.keys() | found.keys())
             # Mark the source as read, unless it was replaced meanwhile.
@@ -140,41 +150,47 @@ class Settings:
             self._loading.reset(token)
 
     def _settings_in(self, source: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a source's settings. As in Celery, prefixed names win over current names, and those over old ones."""
+        """Return a source's settings under their current names.
+
+        If a setting is spelled in several ways, the precedence is Celery's: prefixed name, current name, old name.
+        """
         names = [name for name in source if not name.startswith("_")]
         old = [name for name in names if name in OLD_NAMES]
+        # With a namespace, an uppercase name without the prefix, such as Django's DEBUG, is not a Celery setting.
         current = [name for name in names if name not in OLD_NAMES and (name.islower() or not self._prefix)]
-        found = {self._name(name): source[name] for name in (*old, *current)}
-        return found | {short: source[name] for name in names if (short := self._without_prefix(name))}
+        unprefixed = {self._current_name(name): source[name] for name in (*old, *current)}
+        prefixed = {short: source[name] for name in names if (short := self._without_prefix(name))}
+        return unprefixed | prefixed
 
     def _without_prefix(self, name: str) -> str:
         """Return `name` in lowercase without the namespace prefix, or "" if it does not have the prefix."""
         has_prefix = self._prefix and name.upper().startswith(self._prefix)
         return name[len(self._prefix) :].lower() if has_prefix else ""
 
-    def _name(self, name: str) -> str:
+    def _current_name(self, name: str) -> str:
         """Return the current lowercase name for any spelling of a setting."""
         return OLD_NAMES.get(name) or self._without_prefix(name) or name.lower()
 
     def known(self, name: str) -> Any:
         """Return a setting without reading the source, which may not be importable while tasks are being declared."""
-        return self._all().get(name)
+        return self._merged().get(name)
 
-    def _all(self) -> dict[str, Any]:
+    def _merged(self) -> dict[str, Any]:
+        """Return the effective value of every setting that is known so far."""
         found: dict[str, Any] = self._defaults | self._loaded | self._values
         found["timezone"] = found["timezone"] or found.get(DJANGO_ZONE)
         return found
 
     def update(self, *given: Mapping[str, Any], **more: Any) -> None:
         """Set settings from mappings and keyword arguments."""
-        values = {self._name(name): value for one in (*given, more) for name, value in one.items()}
+        values = {self._current_name(name): value for one in (*given, more) for name, value in one.items()}
         self._values.update(values)
         self._notify(set(values))
 
     def _notify(self, names: set[str]) -> None:
         """Warn about the ignored settings among `names`, and report all of them as changed."""
         for name in sorted(names & IGNORED.keys()):
-            # A quorate:// URL, as in `result_backend`, already describes what happens, so it needs no warning.
+            # `result_backend = "quorate://..."` asks for what Quorate does anyway, so it needs no warning.
             if (value := self.known(name)) and not str(value).startswith("quorate://"):
                 self._warn(f"the setting {name} is ignored: {IGNORED[name]}")
         self._changed(names)
@@ -182,9 +198,10 @@ class Settings:
     def get(self, name: str, default: Any = None) -> Any:
         """Return the setting `name`, or `default` if there is none."""
         self.load()
-        name = self._name(name)
+        name = self._current_name(name)
         for layer in (self._values, self._loaded, self._defaults):
             if name in layer:
+                # `known` adds the fallback to Django's time zone.
                 return self.known(name) if name == "timezone" else layer[name]
         return default
 
@@ -210,4 +227,4 @@ class Settings:
 
     def __iter__(self) -> Iterator[str]:
         self.load()
-        return iter(self._all())
+        return iter(self._merged())

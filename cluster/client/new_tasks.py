@@ -1,7 +1,11 @@
 """Builds a `NewTask` from a handler, its arguments and task options.
 
 A `NewTask` is a task that is ready to be submitted, with its arguments encoded. The *handler* is the function that will
-run it. All builders here end in `call_task`, which validates the options.
+run it. Nothing here submits or runs a task. The builders differ in the form of their input:
+
+- `new_task` takes the handler's arguments as one sequence or mapping, and `new_tasks` takes many of those.
+- `submitted_call` takes the arguments of `Client.submit`, whose keywords can mix handler arguments with task options.
+- `call_task` takes `args`, `kwargs` and options separately. It validates and encodes them, and the others all use it.
 """
 
 from __future__ import annotations
@@ -54,7 +58,7 @@ SUBMIT_KEYWORDS = frozenset(  # the options that `Client.submit` accepts with a 
 
 
 def handler_name(handler: HandlerOrName) -> str:
-    """Return the name of a handler given by name or as a function. Raises `Refused` for any other function."""
+    """Return the handler's name. Raises `Refused` for a function that is not decorated with `@handler`."""
     return handler if isinstance(handler, str) else _declared(handler).name
 
 
@@ -93,7 +97,10 @@ def new_task(
 def new_tasks(
     handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
 ) -> list[NewTask]:
-    """Build one task per element of `arguments`. Raises `Refused` for an option that would merge them into one."""
+    """Build one task per element of `arguments`.
+
+    Raises `Refused` if several tasks would share a `unique` or `key` option, because only the first would run.
+    """
     tasks = [new_task(handler, one, **options) for one in arguments]
     if len(tasks) > 1 and (tasks[0].unique or tasks[0].key):
         option = "unique" if tasks[0].unique else "key"
@@ -107,18 +114,20 @@ def new_tasks(
 def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keywords: dict[str, Any]) -> NewTask:
     """Build a task from the arguments of `Client.submit`.
 
-    If the handler is given by name, `keywords` may include task options. If it is a function, all keywords go to it. If
-    `handler` is None, it is taken from the keyword "handler".
+    With a handler's name, as in `submit("mail", to="a", delay_s=5)`, the keywords in `SUBMIT_KEYWORDS` are task options
+    and the rest are the handler's arguments. With a function, every keyword is an argument of that function.
+
+    `handler` is None if the caller passed it by keyword, as in `submit(handler="mail")`.
     """
     handler = keywords.pop("handler", "") if handler is None else handler
     if isinstance(handler, str):
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
         # `option_hint` recognizes a keyword that resembles an option, such as Celery's `countdown`.
-        unsure = tuple(name for name in keywords if option_hint(name))
-        return call_task(handler, args, keywords, unsure=unsure, **options)
+        option_lookalikes = tuple(name for name in keywords if option_hint(name))
+        return call_task(handler, args, keywords, unsure=option_lookalikes, **options)
     _, name, parameters, _ = _declared(handler)
-    # Refuse a keyword that the function does not take and that was evidently meant as a task option. The options
-    # in `NOT_SUBMIT_KEYWORDS` are exempt, because version 0.1 passed keywords with those names to the handler.
+    # Catch a mistake such as `submit(mail, delay_s=5)`, where `mail` has no parameter `delay_s`. For compatibility with
+    # version 0.1, the options that were added later (`NOT_SUBMIT_KEYWORDS`) are always passed on as arguments.
     for one in keywords:
         if one in OPTIONS - NOT_SUBMIT_KEYWORDS and not takes_by_name(parameters, one):
             raise Refused(
@@ -139,8 +148,8 @@ def call_task(
 ) -> NewTask:
     """Build the task that calls `handler(*args, **kwargs)`.
 
-    `unsure` lists the keyword arguments that look like misspelled task options; the node refuses them unless the
-    handler has such parameters. `fields` are further fields of `NewTask`.
+    `at`, `key` and `fields` are the task options. `unsure` names the entries of `kwargs` that look like misspelled
+    options. The node, which knows the handler's signature, refuses the task unless the handler has such parameters.
     """
     module = ""
     if not isinstance(handler, str):
@@ -183,6 +192,6 @@ def _declared(handler: object) -> DeclaredFunction:
 
 
 def with_last_signature(function: F) -> F:
-    """Make `help`, editors and `inspect` show the signature of the function's last overload."""
+    """Make `help`, editors and `inspect` show the last overload of an overloaded `submit` method."""
     function.__signature__ = inspect.signature(get_overloads(function)[-1])  # type: ignore[attr-defined]
     return function

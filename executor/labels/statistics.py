@@ -1,20 +1,15 @@
-"""Run statistics of one handler and kind: decaying sums, and a histogram of wall times by powers of two.
+"""Run time statistics of one handler and kind, in which recent runs count more than old ones.
 
-A *kind* is a named subset of a handler's tasks. `Classifier` uses these statistics to label it as short or long, by
-comparing its p95 run time with a threshold, the *cutoff*.
+A *kind* is a named subset of a handler's tasks. `Classifier` decides whether those tasks are short or long by comparing
+their p95 run time with a threshold, the *cutoff*. This module keeps the sums and the histogram that it needs.
 
-Old runs count less than new ones: their weight halves with every *half-life*. A half-life has passed only when 60 s
-have elapsed and 200 runs have also been measured, so the history of a handler that runs once an hour is not forgotten.
-Rather than shrink every sum on each update, the code gives each new run a larger weight, `_gain`. The result is the
-same, because only ratios are read.
+A handler's behavior can change, so the weight of a run decays. It halves after 60 s or after 200 more measured runs,
+whichever takes longer. A busy handler's history thus has a half-life of a minute, and that of an hourly handler a
+half-life of 200 hours. Rather than shrink every sum on each update, the code gives each new run a larger weight,
+`_gain`. The result is the same, because only ratios are read.
 
-Each update computes two numbers of half-lives, one from the elapsed time and one from the new runs, and applies the
-smaller. The excess of the larger is saved for the next update. This matters for runs that arrive in bursts: within a
-burst almost no time passes, and between bursts there are no runs, so the data would otherwise decay too slowly. The
-saved amount is capped, so that the first runs after a long pause do not erase the history.
-
-An *overrun* is a run that takes much longer than a short task should. While it is unfinished, it counts with the time
-that it had reached, so that the handler can be labeled long before the run ends.
+An *overrun* is a run that takes much longer than a short task should. An unfinished overrun is counted with the time
+that it had run when it was detected, so that the handler can be reclassified while the run continues.
 """
 
 from __future__ import annotations
@@ -27,12 +22,14 @@ from quorate.executor.task import Sample
 
 HALF_LIFE_S = 60.0
 HALF_LIFE_RUNS = 200
-CARRIED_HALF_LIVES_MAX = 0.1
-# Every bucket edge is `EDGE_S` times a power of two. So is every cutoff, which therefore never falls inside a bucket.
-EDGE_S = 0.025
+CARRIED_HALF_LIVES_MAX = 0.1  # keeps the first runs after a long pause from erasing the history
+
+# The histogram of wall times. Each bucket's upper edge is twice the previous one: ..., 12.5 ms, 25 ms, 50 ms, ...
+# Every cutoff is one of these edges, so it never falls inside a bucket.
+EDGE_S = 0.025  # the edge from which the others are derived
 BUCKETS = 32
-_EDGE_BUCKET = 14  # the bucket that ends at EDGE_S: the first ends at 1.5 us, the last begins at 27 min
-EDGES_S = tuple(EDGE_S * 2.0 ** (number - _EDGE_BUCKET) for number in range(BUCKETS))
+_EDGE_BUCKET = 14  # the index of the bucket that ends at EDGE_S
+EDGES_S = tuple(EDGE_S * 2.0 ** (number - _EDGE_BUCKET) for number in range(BUCKETS))  # from 1.5 us to 55 min
 
 RECENT_RUNS = 100
 FEW_RUNS = 20  # with fewer runs, the mean is unreliable
@@ -71,7 +68,9 @@ class Statistics:
         self._recent: deque[Sample] = deque(maxlen=RECENT_RUNS)
         self._unfinished: deque[float] = deque(maxlen=UNFINISHED_MAX)  # elapsed seconds of unfinished overruns
         self._last_s = 0.0  # when samples were last added
-        self._carried_time = self._carried_runs = 0.0  # the half-lives that were saved for the next update
+        # Decay that was not yet applied, in half-lives. See `add`.
+        self._carried_by_time = 0.0
+        self._carried_by_runs = 0.0
         self._clear()
 
     def _clear(self) -> None:
@@ -86,16 +85,19 @@ class Statistics:
         self.runs += runs
         if not samples:
             return
-        by_time = self._carried_time + max(0.0, now - self._last_s) / HALF_LIFE_S
-        by_runs = self._carried_runs + len(samples) / HALF_LIFE_RUNS
+        # The elapsed time and the new runs each allow some decay, in half-lives. Apply the smaller amount, and carry
+        # the unused part of the other to the next call. Otherwise, runs that arrive in bursts would decay too slowly:
+        # almost no time passes within a burst, and there are no runs between bursts.
+        by_time = self._carried_by_time + max(0.0, now - self._last_s) / HALF_LIFE_S
+        by_runs = self._carried_by_runs + len(samples) / HALF_LIFE_RUNS
         half_lives = min(by_time, by_runs)
-        self._carried_time = min(by_time - half_lives, CARRIED_HALF_LIVES_MAX)
-        self._carried_runs = min(by_runs - half_lives, CARRIED_HALF_LIVES_MAX)
+        self._carried_by_time = min(by_time - half_lives, CARRIED_HALF_LIVES_MAX)
+        self._carried_by_runs = min(by_runs - half_lives, CARRIED_HALF_LIVES_MAX)
         self._last_s = now
         self._gain *= 2.0**half_lives
         if self._gain > _GAIN_MAX:
             self._rescale()
-        self._sum(samples)
+        self._add_weighted(samples)
         self.samples += len(samples)
         self._recent.extend(samples)
         wall = cpu = blocked = 0.0
@@ -110,7 +112,7 @@ class Statistics:
         self.blocked_total_s += blocked
         self.exact_samples += exact
 
-    def _sum(self, samples: Iterable[Sample]) -> None:
+    def _add_weighted(self, samples: Iterable[Sample]) -> None:
         """Add samples to the decaying sums and the histogram, at the current gain."""
         gain, histogram = self._gain, self._histogram
         count = 0
@@ -155,7 +157,11 @@ class Statistics:
         self._unfinished.append(running_s)
 
     def end_overrun(self, wall_s: float) -> bool:
-        """Remove the unfinished overrun that best matches a run of `wall_s`, and return whether there was one."""
+        """Remove the unfinished overrun that a finished run of `wall_s` seconds could have been, if there is one.
+
+        Overruns are recorded only by their elapsed time, so this picks the longest that does not exceed `wall_s`.
+        Returns whether one was removed.
+        """
         fitting = [running_s for running_s in self._unfinished if running_s <= wall_s]
         if fitting:
             self._unfinished.remove(max(fitting))
@@ -171,7 +177,7 @@ class Statistics:
         self._recent.clear()
         self._recent.extend(kept)
         self._clear()
-        self._sum(kept)
+        self._add_weighted(kept)
 
     @property
     def is_empty(self) -> bool:
@@ -244,8 +250,8 @@ class Statistics:
             for running_s in self._unfinished:
                 histogram[bucket(running_s)] += self._gain
             total += self._gain * len(self._unfinished)
-        # Walk down from the top until more weight has been passed than may lie above the quantile. The 1e-9 absorbs
-        # rounding errors.
+        # For p95, 5% of the weight may lie above the quantile. Subtract buckets from that allowance, slowest first,
+        # until one exceeds it. The 1e-9 absorbs rounding errors.
         allowed_above = total * (1.0 - share) * (1.0 + 1e-9)
         for number in range(BUCKETS - 1, -1, -1):
             allowed_above -= histogram[number]

@@ -31,8 +31,8 @@ from quorate.cluster.chaos.checking.queries import (
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
-# Each node holds a lease, called its session, in the ledger (the state that Raft replicates). A session lasts 11 s and
-# was last renewed up to 2.5 s before a fault, so a fault shorter than 8.5 s cannot end it. This is rounded down.
+# The shortest fault that can cost a node its *session*, its lease in the ledger (the state that Raft replicates). A
+# session lasts 11 s and was last renewed at most 2.5 s before the fault. That leaves 8.5 s, rounded down here.
 SESSION_LOSS_S = 8.0
 CATCH_UP_S = 5.0  # time for a returning node to catch up with the ledger
 CLOCK_TOLERANCE_S = 0.002  # nodes store times in whole milliseconds
@@ -47,13 +47,17 @@ class Violation:
 
 
 def find_lost(history: History) -> list[Violation]:
-    """Find accepted tasks without an effect. An at-most-once task needs none if it is reported as dead."""
+    """Find accepted tasks that had no effect, although they should have had one.
+
+    At-most-once and cancelled tasks may end without an effect. They are lost only if the cluster reports them as done
+    or does not know them.
+    """
     with_effects = keys_with_effects(history)
     violations: list[Violation] = []
     for submit in durable_submits(history):
         state = history.states.get(submit.key, TaskState.UNKNOWN)
         if submit.task_type is TaskType.USER_HANDLER:
-            is_lost = state is TaskState.UNKNOWN
+            is_lost = state is TaskState.UNKNOWN  # `find_wrong_user_effects` checks the effects
         elif submit.task_type is TaskType.CANCELLED:
             is_lost = (
                 submit.key not in with_effects
@@ -135,14 +139,14 @@ def find_repeated_at_most_once(history: History) -> list[Violation]:
 def find_duplicate_slow_effects(history: History) -> list[Violation]:
     """Find slow exactly-once tasks with two effects.
 
-    Before the cluster repeats such a task, it looks for the task's line in the file. That cannot stop an older attempt
-    that is still running from writing its line later, so the cluster itself must keep attempts from overlapping.
+    A slow task runs long enough for another node to take it over. That node runs it again if its line is not in the
+    file. If the first attempt were still running, both would write the line, so the cluster must prevent the overlap.
     """
     return _duplicate_effects(history, TaskType.SLOW)
 
 
 def find_duplicate_moved_effects(history: History) -> list[Violation]:
-    """Find two effects of the exactly-once tasks that the cluster moves before they run.
+    """Find exactly-once tasks that the cluster moved before they ran, and that had more than one effect.
 
     `BACKLOGGED` tasks wait so long that they are copied to the end of their Kafka partition. `SPECIAL` tasks are passed
     to the only node that has their handler.
@@ -185,14 +189,19 @@ def find_early_runs(history: History) -> list[Violation]:
             overlapping = (
                 fault for fault in clock_faults if fault.ended_s >= task.requested_s and fault.began_s <= effect.at_s
             )
-            if early_s > CLOCK_TOLERANCE_S + 2 * max((fault.clock_off_s for fault in overlapping), default=0.0):
+            clock_error_s = max((fault.clock_off_s for fault in overlapping), default=0.0)
+            if early_s > CLOCK_TOLERANCE_S + 2 * clock_error_s:
                 message = f"delayed task {effect.key} ran {early_s:.3f} s too early"
                 violations.append(Violation(message=message, keys=(effect.key,)))
     return violations
 
 
 def find_cancelled_runs(history: History) -> list[Violation]:
-    """Find cancelled tasks that ran. A node cut off long enough to lose its session may still start tasks it holds."""
+    """Find tasks that ran although they had been cancelled.
+
+    A node that has lost its session may still start the tasks that it holds. Runs are therefore allowed from
+    `SESSION_LOSS_S` into a fault until `CATCH_UP_S` after its end.
+    """
     long_faults = [fault for fault in history.faults if fault.ended_s - fault.began_s >= SESSION_LOSS_S]
     return [
         Violation(
@@ -209,7 +218,8 @@ def find_cancelled_runs(history: History) -> list[Violation]:
 def find_over_limit(history: History) -> list[Violation]:
     """Find violations of the concurrency limit. Interrupted runs left no effect and are not counted."""
     runs = [effect for effect in history.effects if effect.task_type is TaskType.LIMITED]
-    # Sweep over the starts (+1) and ends (-1) of the runs. At equal times, an end sorts first.
+    # Sweep over the starts (+1) and ends (-1) of the runs. A run ends with its effect, at `at_s`. At equal times, an
+    # end sorts first.
     events = sorted([(run.began_s, 1, run.key) for run in runs] + [(run.at_s, -1, run.key) for run in runs])
     running = 0
     violations: list[Violation] = []
@@ -226,7 +236,8 @@ def find_over_limit(history: History) -> list[Violation]:
 def find_out_of_order(history: History) -> list[Violation]:
     """Find runs that overlapped or overtook an earlier task with the same order key.
 
-    Tasks that share an order key must run one at a time in submit order, which is the order of `effect.number`.
+    Tasks that share an order key must run one at a time in submit order. `effect.number` is the sequence number of the
+    submit, and the run lasted from `effect.began_s` to `effect.at_s`.
     """
     order_keys = {submit.key: submit.order_key for submit in history.accepted if submit.order_key}
     runs: dict[str, list[Effect]] = defaultdict(list)
@@ -246,7 +257,10 @@ def find_out_of_order(history: History) -> list[Violation]:
 
 
 def find_wrong_firings(history: History) -> list[Violation]:
-    """Check that the schedule ran once for every second, and as many times as the cluster reports."""
+    """Find missed or repeated firings of the chaos run's periodic schedule, which creates one task per second.
+
+    The number of firings that ran must also equal the number that the cluster reports.
+    """
     if history.schedule_firings is None:
         return [
             Violation(
@@ -285,6 +299,7 @@ def find_wrong_orders(history: History) -> list[Violation]:
 
 
 def find_leaks(history: History) -> list[Violation]:
+    """Report the excessive resource use and the leftover processes that were recorded during the run."""
     return [Violation(message=leak) for leak in history.leaks]
 
 
@@ -310,7 +325,11 @@ def find_wrong_user_effects(history: History) -> list[Violation]:
 
 
 def find_recovery_failures(history: History) -> list[Violation]:
-    """Find failures to recover in time after the last fault: unready nodes, unexpected exits and unfinished tasks."""
+    """Find signs that the cluster did not recover from the faults.
+
+    These are nodes that were not ready in time, a refused or unanswered submit, a fault's `trouble` (such as a node
+    that exited unexpectedly or did not come back), and unfinished tasks.
+    """
     overdue = f"{history.recovery_timeout_s:g} s after the last fault"
     violations = [
         Violation(message=f"{name} was not ready in time after the last fault") for name in history.unready_nodes
