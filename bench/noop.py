@@ -2,11 +2,14 @@
 
 Usage: `python -m bench.noop [--json] [--quick]`
 
-Each round measures one node on a backlog, the upper bound for any Python node (`bench.ceiling`), three nodes on the
-same cores, the executor alone, `concurrent.futures`, and other Python task queues on a backlog.
+Each round measures:
 
-The executor is the part of a node that runs tasks in worker processes; alone, it uses neither Kafka nor Raft. The other
-task queues are called *peers*.
+- One Quorate node that runs a backlog of queued tasks.
+- The *ceiling*: a minimal Kafka consumer loop, which is the upper bound for any Python node (`bench.ceiling`).
+- Three nodes that share the same cores.
+- The *executor* alone, without Kafka or Raft. It is the part of a node that runs tasks in worker processes.
+- `concurrent.futures.ProcessPoolExecutor`, for comparison with the executor.
+- The *peers*: other Python task queues, each running a backlog.
 """
 
 from __future__ import annotations
@@ -40,7 +43,8 @@ def _nothing() -> None:
 
 
 def executor_tasks_per_s(count: int) -> float:
-    """Measure a warmed-up executor. It starts one extra worker for short tasks, so it has `WORKERS` in total."""
+    """Measure a warmed-up executor with `WORKERS` worker processes."""
+    # The executor adds one worker, reserved for short tasks, to the number that is requested.
     with standalone_executor(Lane.CPU_SHORT, NOOP, workers=WORKERS - 1) as started:
         started.tasks_per_s(WARM_TASKS)
         return started.tasks_per_s(count)
@@ -58,7 +62,10 @@ def pool_tasks_per_s(count: int) -> float:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Size:
-    """The size of a run. `ceiling_tasks` is larger, because fewer would be served from prefetched records."""
+    """The number of rounds in a run, and the number of tasks in each measurement.
+
+    The ceiling needs the most tasks. With a small backlog, it would only read records that were already prefetched.
+    """
 
     rounds: int
     tasks: int
@@ -107,7 +114,8 @@ def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]
     }
     best = max(rates, key=lambda name: statistics.median(rates[name] or [0.0]))
     celery = "celery_acks_late"
-    # The arguments of `figure` are one value per round, the unit, and optionally the target.
+    # The arguments of `figure` are one value per round, the unit, and optionally the target to reach.
+    # "Tuned" means that the ceiling prefetches as a node does, instead of using the Kafka client's defaults.
     figures = {
         "tasks_per_s": figure([result.one_node.tasks_per_s for result in rounds], "1/s", 80_000),
         "ratio_to_ceiling_tuned": figure([result.one_node.tasks_per_s / result.ceiling for result in rounds], "", 0.4),
@@ -115,8 +123,8 @@ def figures_of(rounds: Sequence[Round]) -> tuple[dict[str, Any], dict[str, Any]]
             [result.three_nodes.tasks_per_s / result.ceiling for result in rounds], "", 0.4
         ),
         "tasks_per_s_3_nodes": figure([result.three_nodes.tasks_per_s for result in rounds], "1/s", 50_000),
-        "ratio_to_best_python_peer": _ratio(rounds, best, 30, skip_reason[best]),
-        "ratio_to_celery_acks_late": _ratio(rounds, celery, 100, skip_reason[celery]),
+        "ratio_to_best_python_peer": _ratio(rounds, best, target=30, skip_reason=skip_reason[best]),
+        "ratio_to_celery_acks_late": _ratio(rounds, celery, target=100, skip_reason=skip_reason[celery]),
         "executor_tasks_per_s": figure([result.executor for result in rounds], "1/s", 400_000),
         "ratio_to_process_pool": figure([result.executor / result.pool for result in rounds], "", 50),
         "cpu_us_per_task": figure([result.one_node.cpu_us_per_task for result in rounds], "us", 20, at_most=True),

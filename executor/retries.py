@@ -1,19 +1,19 @@
 """Decides whether and when a failed task is retried, from its handler's policy and its earlier failures.
 
-The node imports no handlers, so it knows an exception only by the class names that the worker reports (`Fault.classes`,
-most specific first). A policy consists of *rules*: a default rule, and one for each exception in `on` or `never`. The
-most specific class that has a rule decides. Each rule counts its own failures, so that worker crashes and an overloaded
-service have separate limits.
+A *handler* is a task function, and its policy is a `Retry`. A policy consists of *rules*: a default rule, and one for
+each exception class in `on` or `never`. Each rule counts its own failures, so that worker crashes and an overloaded
+service have separate limits. Delays have full jitter, so that tasks that failed together are not retried together.
 
-Retries use exponential backoff with full jitter, so that tasks that failed together do not all return together. The
-delay is between zero and `base_s * 2^(failures - 1)`, and at most `cap_s`.
+`decide` runs outside the workers, in a process that does not import user code. It therefore receives a `Fault` instead
+of the exception. `Fault.classes` has the names of the exception's class and its bases, most specific first, and the
+first name that has a rule selects that rule.
 
-A failure with `Fault.is_final` is never retried. Three other outcomes are retried without counting as failures:
+In three cases, a task is retried without using up the policy's attempts:
 
-- `LATER`: the handler raised `RetryLater`. This counts only if the policy has a rule for it.
-- `MISFIT`: the arguments do not match the handler's signature. A deployment may be in progress, so the task waits up to
-  an hour for a node with a matching version.
-- `SHARED`: the task ran in a batch that failed as a whole, so another task may have been the cause.
+- The handler raised `RetryLater`, and the policy has no rule for that exception.
+- The arguments do not match the handler's signature. A deployment may be in progress, so the task waits up to an hour
+  for a matching version of the handler.
+- The task ran in a batch that failed as a whole, so another task may have been the cause.
 
 Retries are on by default, because most failures are brief outages of other services, and at-least-once delivery permits
 another run anyway. The default policy allows ten attempts in about four minutes on average, so a bug costs ten short
@@ -37,15 +37,18 @@ AFTER_MAX_S = 366 * 86_400.0  # the longest delay before a retry
 RULES_MAX = 50
 NAME_CHARS_MAX = 200
 DEATHS = 3  # attempts that may end in a worker crash, unless the policy has a rule for TaskDied
-OWN = ""  # name of the default rule, which is the policy's own `max_attempts` and delays
-LATER = "executor.errors.RetryLater"  # name of the rule that counts `RetryLater` requests
-LATER_IMMEDIATE_MAX = 10  # after this many `RetryLater` requests, the minimum delay applies
-LATER_DELAY_MIN_S = 1.0
-# These two markers appear as the first name in `Fault.classes`, but are not real classes. They are also rule names.
+
+# Names of the built-in rules. No exception class is called `WrongArguments` or `BatchFailed`: these names are put
+# first in `Fault.classes` to mark the fault.
+OWN = ""  # the default rule: the policy's own `max_attempts` and delays
+LATER = "executor.errors.RetryLater"  # the handler asked to run again later
 MISFIT = "executor.errors.WrongArguments"  # the arguments do not match the signature, so the handler was not called
-SHARED = "executor.errors.BatchFailed"  # a whole batch failed; the classes of its error follow
-SHARED_MAX = 2  # after this many failed batches a task runs alone
-FREE_RULES = frozenset({LATER, MISFIT, SHARED})  # attempts under these rules do not count as failures
+SHARED = "executor.errors.BatchFailed"  # the task shared the failure of its whole batch
+FREE_RULES = frozenset({LATER, MISFIT, SHARED})  # these rules do not use up the policy's attempts
+
+LATER_IMMEDIATE_MAX = 10  # after this many `RetryLater` requests, each delay is at least `LATER_DELAY_MIN_S`
+LATER_DELAY_MIN_S = 1.0
+SHARED_MAX = 2  # after this many failed batches, a task runs alone
 
 Named = type[BaseException] | str  # an exception class or its name
 
@@ -151,17 +154,19 @@ class Retry:
             classes: Names of the exception's class and its base classes, most specific first, as in `Fault.classes`.
 
         Returns:
-            The rule's name and its policy. The name is empty for the main policy, and the policy is `None` if the
+            The rule's name and its policy. The name is empty for the default rule, and the policy is `None` if the
             exception is not retried.
         """
-        for each in classes:
-            for name in (each, each.rpartition(".")[2]):
+        for full_name in classes:
+            bare_name = full_name.rpartition(".")[2]
+            for name in (full_name, bare_name):
                 if name in self.on:
                     return name, self.on[name]
                 if name in self.never:
                     return name, None
-            if each == _DIED_CLASSES[0]:  # `TaskDied` has a built-in rule
-                return each, Retry(max_attempts=min(DEATHS, self.max_attempts), base_s=self.base_s, cap_s=self.cap_s)
+            if full_name == _DIED_CLASSES[0]:  # `TaskDied` has a built-in rule
+                crashes_max = min(DEATHS, self.max_attempts)
+                return full_name, Retry(max_attempts=crashes_max, base_s=self.base_s, cap_s=self.cap_s)
         return OWN, self
 
     def to_fields(self) -> list[object]:
@@ -231,7 +236,7 @@ def fault_of(outcome: Outcome) -> Fault:
         outcome: The outcome of the failed run.
 
     Returns:
-        The fault that the runner reported. For a crash or a timeout, a fault that names `TaskDied` or `TaskTimedOut`.
+        The fault that the worker reported. For a crash or a timeout, a fault that names `TaskDied` or `TaskTimedOut`.
     """
     if outcome.fault is not None and is_shared(outcome.fault):
         return outcome.fault
@@ -267,7 +272,7 @@ def decide(
     Returns:
         `Again` with the delay, or `GiveUp`.
     """
-    if fault.is_final:
+    if fault.is_final:  # no policy can override this
         return GiveUp()
     # The whole batch failed, perhaps because of another task. Retry immediately, in a smaller batch.
     if is_shared(fault) and failures.get(SHARED, 0) < SHARED_MAX:
@@ -278,13 +283,13 @@ def decide(
         if count >= WRONG_ARGUMENTS_POLICY.max_attempts:
             return GiveUp(why="for an hour, no node had a version of the handler that accepts these arguments")
         return Again(after_s=ceiling_s(WRONG_ARGUMENTS_POLICY, count), rule=MISFIT)
+    # From here on, `fault.after_s` is the delay that the handler requested with `RetryLater`, or None for other errors.
     if policy is None:
         return GiveUp(why="" if fault.after_s is None else "the handler has retry=None")
     name, rule = policy.rule(fault.classes)
     if rule is None:
         return GiveUp(why=f"{name} is never retried")
-    # `after_s` is set only by `RetryLater`. Unless the policy has a rule for it, the request is not a failure.
-    if fault.after_s is not None and name == OWN:
+    if fault.after_s is not None and name == OWN:  # `RetryLater` is not a failure unless the policy has a rule for it
         return _decide_retry_later(fault.after_s, failures.get(LATER, 0) + 1)
     count = failures.get(name, 0) + 1
     if count >= rule.max_attempts:

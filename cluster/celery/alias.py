@@ -1,8 +1,14 @@
 """Makes `import celery` resolve to `quorate.celery`, for applications that opt in.
 
-Either the application calls `install_alias`, or $QUORATE_CELERY_ALIAS is 1 and `quorate.pth` adds a finder that calls
-`find_spec` on the first import of `celery`. The alias is not a package, so no module of an installed Celery is ever
-loaded beside it: a module that Quorate lacks raises `ModuleNotFoundError`.
+The alias is a set of entries in `sys.modules`: `celery` for `quorate.celery`, `celery.schedules` for
+`quorate.celery.schedules`, and so on. There are two ways to install it:
+
+- The application calls `install_alias`.
+- The environment has QUORATE_CELERY_ALIAS=1. The file `quorate.pth`, which Python executes at startup, then adds an
+  import hook. On the first `import celery`, the hook imports `quorate.celery` and calls `find_spec` below.
+
+`quorate.celery` is a plain module without a `__path__`, so Python never searches the disk for its submodules. Importing
+a submodule that Quorate lacks therefore raises `ModuleNotFoundError`, even if the real Celery is installed.
 """
 
 from __future__ import annotations
@@ -28,6 +34,7 @@ def install_alias() -> None:
     """
     if CELERY in sys.modules and not is_installed():
         raise Refused(f"the alias cannot be installed, because the real Celery is already imported; {INSTALL_HINT}")
+    # Importing `quorate.celery` has already put all of its submodules in `sys.modules`.
     for name, module in list(sys.modules.items()):
         if name == REPLACEMENT or name.startswith(f"{REPLACEMENT}."):
             sys.modules[CELERY + name.removeprefix(REPLACEMENT)] = module

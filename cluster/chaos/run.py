@@ -67,10 +67,11 @@ POLL_S = 0.5
 CLIENT_TIMEOUT_S = 10.0
 EXTRA_WORKERS = 2  # for the first node, which therefore also runs tasks from the other nodes' partitions
 EXPLAINED_MAX = 5  # how many unfinished tasks the cluster is asked to explain
-PREFIX = "quorate"  # of the Kafka topic names
-SETTING_PREFIX = "QUORATE_"  # such variables configure a real cluster, and are hidden from this one
-INHERITED_VARIABLES = ("QUORATE_CACHE",)
+PREFIX = "quorate"  # the prefix of the Kafka topic names
+SETTING_PREFIX = "QUORATE_"  # environment variables with this prefix are hidden from the test cluster
+INHERITED_VARIABLES = ("QUORATE_CACHE",)  # the exceptions
 
+# Values of `InjectedFault.kind` for events that are recorded like faults, but were not injected.
 UNEXPECTED_EXIT = "a node ended by itself"
 NO_FAULT = "maintenance alone"  # the accompanying fault was skipped
 
@@ -85,7 +86,7 @@ class RunConfig:
         length_s: How long faults are injected.
         module, task, guarantee: The module, name and delivery guarantee of the user's own handler, if any.
         witness: Where that handler's effects can be read.
-        database: The URL of a PostgreSQL server for the accounts.
+        database: The URL of a PostgreSQL server for the bank. Without it, the bank is a SQLite file.
         settings: The nodes' settings, from the file `config` if there is one.
         only: If not empty, only faults whose name contains one of these words are injected.
     """
@@ -161,7 +162,7 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         make_task = partial(draw_task, run_config.seed, effects=effects, user_handler=run_config.task)
         with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
             add_limits_and_schedule(client, effects)
-        sandbox.orders.start()
+        sandbox.orders.start()  # a second workload, which submits its tasks through the transactional outbox
         offsets = OffsetSampler(sandbox.brokers.bootstrap, PREFIX)
         # The sampler records which tasks Kafka would deliver again. It is useless with several brokers and `acks=1`,
         # because Kafka then acknowledges records before they are readable.
@@ -221,7 +222,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     brokers.start()
     cleanup.callback(cluster.down)
     cluster.up()
-    orders = Orders(",".join(node["api"] for node in nodes), folder, effects)  # the transactional outbox workload
+    orders = Orders(",".join(node["api"] for node in nodes), folder, effects)
     cleanup.callback(orders.close)
     sandbox = Sandbox(cluster, brokers, network, machines, orders, run_config.settings.grace_s)
     cleanup.callback(sandbox.close)
@@ -406,7 +407,7 @@ def _explain(client: Client, keys: Sequence[int]) -> dict[int, str]:
 
 @contextmanager
 def _isolated_environment(settings: dict[str, str]) -> Generator[None, None, None]:
-    """Temporarily replace the `QUORATE_*` environment variables with `settings`."""
+    """Temporarily replace the `QUORATE_*` environment variables, which configure a real cluster, with `settings`."""
     before = dict(os.environ)
     for name in [
         variable for variable in before if variable.startswith(SETTING_PREFIX) and variable not in INHERITED_VARIABLES

@@ -1,23 +1,17 @@
 """Classifies a handler's tasks as CPU-bound or I/O-bound, and as short or long, from measured runs.
 
-The result is called a *label*, and selects the queue in which the tasks wait. There is one classifier for each handler
-and *kind*, a named subset of the handler's tasks. Its input is *samples*, each the measurement of one run.
+The result, the *label*, selects the queue in which the tasks wait. It starts as a guess, and is *settled* once enough
+runs have been measured. After that it changes only on strong evidence. Its two parts are decided separately.
 
-Short or long: tasks are short if their p95 run time is at most the *cutoff*, which the caller supplies. A single run
-that takes more than twice the cutoff is an *overrun*, and three overruns within 100 runs make the tasks long.
+Short or long: tasks are short if their p95 run time is at most a cutoff, which the caller supplies. A run that takes
+more than twice the cutoff is an *overrun*. Three overruns within 100 runs make the label long immediately, whereas the
+return to short takes minutes. That is because a wrong "short" delays the tasks of other handlers, and a wrong "long"
+delays only the handler's own.
 
 CPU or I/O: the CPU time is compared with the time spent blocked. The wall time would mislead, because it includes
-waiting for other threads: next to a busy thread in the same process, pure computation uses the CPU for only 30% of its
-wall time, and native code for 5%. A coroutine counts as I/O-bound until it blocks its event loop, that is, until its
-*steps* from one await to the next take too long.
-
-A label is provisional until there is enough evidence to *settle* it. That takes 50 samples, but 10 are enough once the
-handler has run for 10 s in total or 100 times (not every run of a very short handler is measured). Three overruns also
-settle the label as long.
-
-A settled label changes with hysteresis: to long immediately, to short only after minutes, and between CPU and I/O only
-after three 30 s windows agree. The change to long is the fastest because a wrong "short" delays other handlers' tasks,
-whereas a wrong "long" delays only the handler's own.
+waiting for other threads: next to a busy thread, pure computation may use the CPU for only 30% of its wall time. A
+settled choice changes after three consecutive 30 s windows contradict it. Coroutines are an exception: they count as
+I/O-bound unless they block their event loop.
 """
 
 from __future__ import annotations
@@ -28,34 +22,39 @@ from collections.abc import Sequence
 from quorate.executor.labels.statistics import Statistics
 from quorate.executor.task import Resource, Sample
 
-SETTLED_SAMPLES = 50  # this many samples always settle a label
-SETTLED_FEW_SAMPLES = 10  # this many are enough if one of the next two totals has also been reached
-SETTLED_FEW_S = 10.0  # total measured run time; waiting for 50 long runs could take an hour
-SETTLED_FEW_RUNS = 100  # total number of runs, measured or not
+# A label settles after 50 samples (measured runs), or early, after 10, if the handler has run for 10 s or 100 times.
+SETTLE_SAMPLES = 50
+EARLY_SETTLE_SAMPLES = 10
+EARLY_SETTLE_TOTAL_S = 10.0  # waiting for 50 long runs could take an hour
+EARLY_SETTLE_RUNS = 100  # not every run of a very short handler is measured
 
-# A run with this much CPU time delays others, so it counts as I/O-bound only if it is almost always blocked.
-HEAVY_CPU_S = 0.020
-CPU_SHARE_MAX, HEAVY_CPU_SHARE_MAX = 0.5, 0.05  # an I/O-bound run has a smaller share of CPU time than this
+CPU_SHARE_MAX = 0.5  # an I/O-bound run has a smaller share of CPU time than this
+HEAVY_CPU_S = 0.020  # a run with this much CPU time delays others, so the stricter share below applies to it
+HEAVY_CPU_SHARE_MAX = 0.05
 BLOCKED_MIN_S = 0.001  # with less blocked time, additional threads would only compete for one core
 
-OVERRUNS, OVERRUNS_AMONG = 3, 100  # 3 overruns within 100 runs make a handler long
-OVERRUN_SHARE = OVERRUNS / OVERRUNS_AMONG
-# While the label is provisional, two overruns make it long. There have been few runs, so two are a large share of them.
+OVERRUNS = 3  # this many overruns within `OVERRUN_SPAN_RUNS` runs make a handler long
+OVERRUN_SPAN_RUNS = 100
+OVERRUN_SHARE = OVERRUNS / OVERRUN_SPAN_RUNS
+# Until the label is settled, two overruns make it long. There have been few runs, so two are a large share of them.
 # They may also occupy all available worker slots, so that a third run could not start until they end.
 PROVISIONAL_OVERRUNS = 2
-CALM_S, CALM_SAMPLES = 300.0, 50  # a long handler must look short (calm) for this long to become short again
-# The share of overruns that a calm period may have. It is well below `OVERRUN_SHARE`, or the label would immediately
-# change back to long.
-CALM_SHARE = 0.005
 OVERRUN_EXPIRY_S = 600.0  # an overrun whose end was never reported is forgotten after this time
 UNBATCHED_S = 10.0  # tasks are not batched for this long after an overrun
 
-WINDOW_S, WINDOW_SAMPLES = 30.0, 10  # the minimum duration and number of samples of a window
-WINDOWS = 3  # this many consecutive windows must agree on a change between CPU and I/O
+# A long handler becomes short again after a calm period, in which its p95 is at most half the cutoff.
+CALM_MIN_S = 300.0
+CALM_SAMPLES_MIN = 50
+CALM_OVERRUN_SHARE_MAX = 0.005  # well below `OVERRUN_SHARE`, so that the label does not change straight back to long
 
-STEP_S = 0.020  # a longer coroutine step counts as blocking the event loop
-SLOW_STEPS, SLOW_STEPS_AMONG = 2, 100  # 2 runs with such a step within 100 runs move a coroutine out of the loop
-# Consecutive quick runs after which a coroutine returns to the event loop. The number doubles with each return.
+WINDOW_S = 30.0  # CPU and blocked time are compared over windows of at least this duration
+WINDOW_SAMPLES_MIN = 10
+WINDOWS_TO_SWITCH = 3  # consecutive windows that must contradict the choice between CPU and I/O to change it
+
+SLOW_STEP_S = 0.020  # a coroutine blocks the event loop if a step, from one await to the next, takes longer
+SLOW_STEPS = 2  # this many runs with a slow step within `SLOW_STEP_SPAN_RUNS` runs move a coroutine out of the loop
+SLOW_STEP_SPAN_RUNS = 100
+# Consecutive runs without a slow step after which a coroutine returns to the loop. The number doubles with each return.
 QUICK_RUNS = 300
 
 
@@ -67,13 +66,13 @@ def resource_of(cpu_s: float, blocked_s: float) -> Resource:
 
 
 class Classifier:
-    """Derives the label of one handler and kind from its runs.
+    """Derives the label of one handler's tasks, or of one named subset (kind) of them, from their runs.
 
     Attributes:
         blocks_loop: The handler is a coroutine that blocks its event loop, and must run in a process instead.
         overran_recently: A run has recently overrun, so tasks are sent one at a time.
-        is_resource_settled: The choice between CPU and I/O (`resource`) is no longer provisional.
-        is_settled: The choice between short and long (`is_long`) is no longer provisional.
+        is_resource_settled: The choice between CPU and I/O (`resource`) is settled.
+        is_settled: The choice between short and long (`is_long`) is settled.
         why: The reason for the latest decision, which is shown to operators.
     """
 
@@ -90,14 +89,15 @@ class Classifier:
         self._run_number = 0  # counts measured runs and unfinished overruns
         self._overruns: deque[int] = deque(maxlen=OVERRUNS)  # the run numbers of the latest overruns
         self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)  # the same for runs that blocked the loop
-        self._quick_runs, self._quick_runs_wanted = 0, QUICK_RUNS
+        self._quick_runs = 0
+        self._quick_runs_wanted = QUICK_RUNS
         self._overran_at_s = 0.0
         self._overrun_count = 0
         self._calm_since_s: float | None = None  # since when a long handler has looked short
         self._calm_start_counts = (0, 0)  # sample and overrun counts at the start of the calm period
-        self._disagreeing_windows = 0
+        self._contradicting_windows = 0
         self._window_start_s = now
-        self._window_start_totals = (0, 0, 0.0, 0.0)  # samples, exact samples, CPU seconds, blocked seconds
+        self._window_start_totals = (0, 0, 0.0, 0.0)  # the totals of `statistics` that `_close_window` subtracts
 
     # Events. Each returns whether the classification has changed.
 
@@ -106,14 +106,14 @@ class Classifier:
         if not samples:
             self.statistics.runs += runs
             return False
-        # An overrun can be reported twice: by `overran` while it is still running, and here when it has ended. This
-        # limit catches both new overruns and the ends of those that `overran` has recorded.
+        # A sample may be a new overrun, or the end of one that `overran` recorded while it was still running. Both take
+        # longer than this limit, and `_record_overruns` tells them apart.
         limit_s = min(2 * cutoff_s, self.statistics.shortest_unfinished_s)
         possible_overruns = slow_steps = 0
         for sample in samples:
             if sample.wall_s > limit_s:
                 possible_overruns += 1
-            if sample.step_s > STEP_S:
+            if sample.step_s > SLOW_STEP_S:
                 slow_steps += 1
         self._run_number += len(samples)
         if self.blocks_loop:
@@ -146,7 +146,7 @@ class Classifier:
         return before != self._classification()
 
     def reclassify(self, cutoff_s: float) -> bool:
-        """Reclassify without hysteresis after the cutoff has changed."""
+        """Choose between short and long again, without delay, after the cutoff has changed."""
         if not self.is_settled or self.is_long == self.is_long_under(cutoff_s):
             return False
         self._set_long(not self.is_long, f"the cutoff changed: {self._describe_p95(cutoff_s)}")
@@ -161,7 +161,7 @@ class Classifier:
         statistics = self.statistics
         p95_s = statistics.quantile_s(0.95)
         # The p97 counts only with enough runs. `weight` is the number of runs, with old ones counting less.
-        tail_s = statistics.quantile_s(1 - OVERRUN_SHARE) if statistics.weight >= OVERRUNS_AMONG else 0.0
+        tail_s = statistics.quantile_s(1 - OVERRUN_SHARE) if statistics.weight >= OVERRUN_SPAN_RUNS else 0.0
         return tuple(p95_s > cutoff_s or tail_s > 2 * cutoff_s for cutoff_s in cutoffs_s)
 
     # Classification.
@@ -173,9 +173,9 @@ class Classifier:
         """
         before = self._classification()
         statistics = self.statistics
-        has_enough_samples = statistics.samples >= SETTLED_SAMPLES or (
-            statistics.samples >= SETTLED_FEW_SAMPLES
-            and (statistics.wall_total_s >= SETTLED_FEW_S or statistics.runs >= SETTLED_FEW_RUNS)
+        has_enough_samples = statistics.samples >= SETTLE_SAMPLES or (
+            statistics.samples >= EARLY_SETTLE_SAMPLES
+            and (statistics.wall_total_s >= EARLY_SETTLE_TOTAL_S or statistics.runs >= EARLY_SETTLE_RUNS)
         )
         if has_enough_samples and not self.is_resource_settled:
             self.is_resource_settled = True
@@ -188,7 +188,7 @@ class Classifier:
         if not self.is_settled:
             self._classify_provisional(cutoff_s, has_enough_samples)
         elif long_runs and not self.is_long:
-            self._check_overruns(cutoff_s)
+            self._set_long_if_overrunning(cutoff_s)
         return before != self._classification()
 
     def _classification(self) -> tuple[object, ...]:
@@ -196,7 +196,7 @@ class Classifier:
 
     def _classify_provisional(self, cutoff_s: float, has_enough_samples: bool) -> None:
         """Settle the choice between short and long if there is enough evidence, or else update the guess."""
-        if self._check_overruns(cutoff_s):
+        if self._set_long_if_overrunning(cutoff_s):
             self.is_settled = True
         elif has_enough_samples:
             self.is_settled = True
@@ -214,11 +214,11 @@ class Classifier:
                 )
                 self.why = f"provisional: {evidence}"
 
-    def _check_overruns(self, cutoff_s: float) -> bool:
+    def _set_long_if_overrunning(self, cutoff_s: float) -> bool:
         """Change the label to long if there are enough recent overruns, and return whether there are."""
-        if len(self._overruns) < OVERRUNS or self._run_number - self._overruns[0] >= OVERRUNS_AMONG:
+        if len(self._overruns) < OVERRUNS or self._run_number - self._overruns[0] >= OVERRUN_SPAN_RUNS:
             return False
-        among = min(self._run_number, OVERRUNS_AMONG)
+        among = min(self._run_number, OVERRUN_SPAN_RUNS)
         self._set_long(True, f"{OVERRUNS} of the last {among} runs took more than {2000 * cutoff_s:g} ms")
         return True
 
@@ -235,7 +235,7 @@ class Classifier:
         self._overruns.clear()
 
     def _check_return_to_short(self, now: float, cutoff_s: float) -> None:
-        """Change a long label to short after `CALM_S` with a p95 below half the cutoff and hardly any overruns."""
+        """Change a long label to short once the calm period is long enough and has had hardly any overruns."""
         statistics = self.statistics
         if not self.is_long or statistics.quantile_s(0.95) > cutoff_s / 2:
             self._calm_since_s = None
@@ -247,19 +247,20 @@ class Classifier:
         samples_before, overruns_before = self._calm_start_counts
         samples = statistics.samples - samples_before
         overruns = self._overrun_count - overruns_before
-        if calm_s < CALM_S or samples < CALM_SAMPLES:
+        if calm_s < CALM_MIN_S or samples < CALM_SAMPLES_MIN:
             return
-        if overruns < CALM_SHARE * samples:
-            self._set_long(False, f"p95 <= {500 * cutoff_s:g} ms for {calm_s:.0f} s and {samples} runs")
+        if overruns < CALM_OVERRUN_SHARE_MAX * samples:
+            half_cutoff_ms = 500 * cutoff_s
+            self._set_long(False, f"p95 <= {half_cutoff_ms:g} ms for {calm_s:.0f} s and {samples} runs")
         else:
             self._calm_since_s = None  # start a new calm period
 
     def _close_window(self, now: float) -> None:
-        """Classify the latest window as CPU-bound or I/O-bound, and adopt that once enough windows agree."""
+        """Classify the latest window as CPU-bound or I/O-bound, and switch once enough windows contradict the label."""
         statistics = self.statistics
         samples_before, exact_before, cpu_before_s, blocked_before_s = self._window_start_totals
         count = statistics.samples - samples_before
-        if count < WINDOW_SAMPLES:
+        if count < WINDOW_SAMPLES_MIN:
             return  # the window stays open until it has enough samples
         cpu_s = (statistics.cpu_total_s - cpu_before_s) / count
         blocked_s = (statistics.blocked_total_s - blocked_before_s) / count
@@ -268,7 +269,7 @@ class Classifier:
         # half of the window's samples are exact.
         if observed is Resource.IO and (statistics.exact_samples - exact_before) * 2 < count:
             observed = self.resource  # the blocked time may have been spent waiting for another thread
-        self._disagreeing_windows = self._disagreeing_windows + 1 if observed is not self.resource else 0
+        self._contradicting_windows = self._contradicting_windows + 1 if observed is not self.resource else 0
         self._window_start_s = now
         self._window_start_totals = (
             statistics.samples,
@@ -276,15 +277,18 @@ class Classifier:
             statistics.cpu_total_s,
             statistics.blocked_total_s,
         )
-        if self._disagreeing_windows >= WINDOWS and self.is_resource_settled and not self._is_async:
+        if self._contradicting_windows >= WINDOWS_TO_SWITCH and self.is_resource_settled and not self._is_async:
             self.resource = observed
-            self._disagreeing_windows = 0
-            self.why = f"consistent over {WINDOWS} windows of {WINDOW_S:g} s: {_describe_costs(cpu_s, blocked_s)}"
+            self._contradicting_windows = 0
+            self.why = (
+                f"consistent over {WINDOWS_TO_SWITCH} windows of {WINDOW_S:g} s: {_describe_costs(cpu_s, blocked_s)}"
+            )
 
     def _record_overruns(self, samples: Sequence[Sample], limit_s: float, now: float) -> None:
         """Note each sample above `limit_s` as an overrun, unless it was already noted while it was unfinished."""
         for index, sample in enumerate(samples):
-            if not self.statistics.end_overrun(sample.wall_s) and sample.wall_s > limit_s:
+            was_noted = self.statistics.end_overrun(sample.wall_s)
+            if not was_noted and sample.wall_s > limit_s:
                 self._note_overrun(self._run_number - len(samples) + index + 1, now)
 
     def _note_overrun(self, run_number: int, now: float) -> None:
@@ -296,24 +300,28 @@ class Classifier:
     def _record_slow_steps(self, samples: Sequence[Sample]) -> None:
         """Note the runs that blocked the event loop, and set `blocks_loop` if two of them are close together."""
         for index, sample in enumerate(samples):
-            if sample.step_s > STEP_S:
+            if sample.step_s > SLOW_STEP_S:
                 self._slow_steps.append(self._run_number - len(samples) + index + 1)
-        if len(self._slow_steps) == SLOW_STEPS and self._run_number - self._slow_steps[0] < SLOW_STEPS_AMONG:
+        if len(self._slow_steps) == SLOW_STEPS and self._run_number - self._slow_steps[0] < SLOW_STEP_SPAN_RUNS:
             self.blocks_loop = True
-            self.why = f"moved out of the event loop: it blocked the loop twice for more than {STEP_S * 1000:g} ms"
+            self.why = f"moved out of the event loop: it blocked the loop twice for more than {SLOW_STEP_S * 1000:g} ms"
 
     def _count_quick_runs(self, samples: Sequence[Sample]) -> None:
-        """Count quick runs outside the event loop. Steps are not measured there, so CPU time is their upper bound."""
+        """Move a coroutine back into the event loop after enough consecutive runs that would not have blocked it.
+
+        Steps are not measured outside the loop, so the CPU time of the whole run stands in for its longest step.
+        """
         for sample in samples:
-            self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= STEP_S else 0
+            self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= SLOW_STEP_S else 0
         if self._quick_runs >= self._quick_runs_wanted:
             self.why = (
                 f"moved back into the event loop: {self._quick_runs} consecutive runs used less than "
-                f"{STEP_S * 1000:g} ms of CPU time"
+                f"{SLOW_STEP_S * 1000:g} ms of CPU time"
             )
             self.blocks_loop = False
             self._slow_steps.clear()
-            self._quick_runs, self._quick_runs_wanted = 0, 2 * self._quick_runs_wanted
+            self._quick_runs = 0
+            self._quick_runs_wanted *= 2
 
     def _describe_p95(self, cutoff_s: float) -> str:
         """Describe the p95 as "above twice the cutoff", "above the cutoff" or an upper bound from the histogram."""

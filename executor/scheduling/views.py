@@ -1,11 +1,8 @@
-"""Read-only views of the scheduler: the room of each lane, and statistics of lanes and runners.
+"""Computes the scheduler's free capacity and its statistics, without changing its state.
 
-A *lane* is one of four classes of tasks: CPU or I/O, short or long. Its *room* is the number of additional tasks that
-it wants. A *runner* is a worker process or a remote worker, and a *pool* is a group of runners that have loaded the
-same *source* (set of handlers). A *slot* is the capacity to run one task.
-
-The runners of a *process pool* (`Form.PROCESS`) run one task at a time. All other pools, such as those with threads or
-an event loop, are called *I/O pools* here.
+Tasks are queued in four *lanes*: CPU or I/O, each short or long. They are run by *runners* (worker processes or remote
+workers), which are grouped in *pools*. In a process pool, each runner runs one task at a time. In any other pool,
+called an I/O pool here, a runner runs many tasks concurrently, for example in threads or an event loop.
 """
 
 from __future__ import annotations
@@ -28,7 +25,7 @@ def slots(pools: Pools) -> dict[Lane, int]:
 
     Normally, process pools serve the CPU lanes and I/O pools serve the I/O lanes. There are two exceptions:
 
-    - A source that is remote, or is configured to use only an I/O pool, runs its CPU tasks in that pool too.
+    - An I/O pool also serves the CPU lanes if its handlers are remote, or are configured to run only in that pool.
     - While no I/O pool is in use, the I/O lanes report the slots of the CPU lanes.
     """
     cpu_short = io_short = io_long = 0
@@ -43,7 +40,8 @@ def slots(pools: Pools) -> dict[Lane, int]:
         else:
             io_short += pool.slots
             io_long += pool.long_slots
-            if pool.source.form is not None or pool.source.is_remote:  # the source's CPU tasks run here too
+            is_pool_type_fixed = pool.source.form is not None  # `source` describes the pool's handlers
+            if is_pool_type_fixed or pool.source.is_remote:
                 cpu_short += pool.slots
                 cpu_long_in_io_pools += pool.long_slots
     cpu_long = cpu_long_in_processes + cpu_long_in_io_pools
@@ -56,20 +54,22 @@ def slots(pools: Pools) -> dict[Lane, int]:
 
 
 def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
-    """Return how many more tasks each lane wants, or 0 for a paused lane. Called in every turn of the executor.
+    """Return how many more tasks each lane can accept, or 0 for a paused lane. Called in every turn of the main loop.
 
-    *Blocked* tasks are queued but cannot start, because of a pause or a limit.
+    Queued tasks that cannot start, because of a pause or a limit, are counted as `blocked`. They do not use up the
+    capacity for tasks that could start.
     """
     lane_slots = slots(pools)
     queued, blocked = _ZEROS.copy(), _ZEROS.copy()
     for pool in pools.values():
         if pool.has_queued:
-            # Tasks without a connected remote worker count as blocked, so they do not keep other tasks out.
+            # While no remote worker is connected, all tasks of a remote pool are blocked.
             is_disconnected = pool.source.is_remote and not pool.slots
             for lane, queue in pool.lanes.items():
                 queued[lane] += queue.queued
                 blocked[lane] += queue.queued if is_disconnected else queue.blocked
-    means, paused = backlog.lane_means, backlog.limits.paused_lanes
+    means = backlog.lane_means
+    paused = backlog.limits.paused_lanes
     return {
         lane: 0
         if lane in paused
@@ -83,14 +83,14 @@ def lane_statistics(
 ) -> dict[Lane, LaneStatistics]:
     """Return the current statistics of each lane. `labels` provides the expected run time of each handler's tasks.
 
-    Tasks that were sent to a runner of a process pool together share one slot, so they count as one in `running`.
+    In a process pool, the tasks of a batch run one after another, so the whole batch counts as one in `running`.
     """
     lane_slots = slots(pools)
-    backlog_s, waits_since_s = dict.fromkeys(Lane, 0.0), dict.fromkeys(Lane, 0.0)
+    backlog_s = dict.fromkeys(Lane, 0.0)  # the expected total run time of the queued tasks
+    oldest_stored_at = dict.fromkeys(Lane, 0.0)  # when the oldest queued task was stored; 0.0 if there is none
     for queue in backlog.queues():
-        if stored_s := queue.stored_s:
-            # Keep the earliest time at which a queued task was stored. 0.0 means that there is none yet.
-            waits_since_s[queue.lane] = min(stored_s, waits_since_s[queue.lane] or stored_s)
+        if stored_at := queue.stored_s:
+            oldest_stored_at[queue.lane] = min(stored_at, oldest_stored_at[queue.lane] or stored_at)
         mean_s = labels.mean_s(queue.handler, queue.kind)
         backlog_s[queue.lane] += queue.queued * (demand.MEAN_UNKNOWN_S if mean_s is None else mean_s)
     return {
@@ -102,7 +102,7 @@ def lane_statistics(
             backlog_s=backlog_s[lane],
             mean_s=backlog.lane_means[lane].mean_s,
             median_wait_s=max((pool.lanes[lane].median_wait_s for pool in pools.values()), default=0.0),
-            waits_since_s=waits_since_s[lane],
+            waits_since_s=oldest_stored_at[lane],
         )
         for lane in Lane
     }
@@ -115,9 +115,9 @@ def runner_statistics(pools: Pools) -> list[RunnerStatistics]:
             number=runner.number,
             pid=0,
             form=pool.form,
-            is_long=runner.is_reniced,
+            is_long=runner.is_reniced,  # a runner's CPU priority is lowered for long tasks
             slots=runner.slots,
-            running=sum(batch.left for batch in runner.batches),
+            running=sum(batch.left for batch in runner.batches),  # the tasks that have not ended
             state=runner.state.value,
             rss_bytes=runner.rss_bytes,
         )

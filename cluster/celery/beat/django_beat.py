@@ -1,10 +1,12 @@
-"""Keeps the cluster's schedules equal to the rows of django-celery-beat. Imports Django only if in use.
+"""Synchronizes the `PeriodicTask` rows of django-celery-beat with the cluster's schedules.
 
-Each enabled `PeriodicTask` row becomes a schedule of the cluster. The cluster fires it without consulting the database.
+Quorate has no beat process: the cluster fires its own schedules, without consulting the database. A sync task therefore
+runs every few seconds. It copies each enabled row to a schedule, and records the schedule's firings in the row.
 
-A sync task runs every few seconds. It copies changed rows to the cluster, and records the cluster's firings in the
-rows. Nothing else copies rows, and the runs of the sync task never overlap, because two concurrent runs could add a
-one-time schedule again after it has fired.
+Only one sync may run at a time, because two could add a one-time schedule again after it has fired. Rows are therefore
+copied only by the sync task, whose runs never overlap.
+
+Django is imported on first use, so that applications without it can import this module.
 """
 
 from __future__ import annotations
@@ -29,8 +31,8 @@ from quorate.executor import encode_arguments, handler
 
 SYNC_S = 5  # as often as Celery's DatabaseScheduler looks for changes
 SYNC_TIMEOUT_S = 60.0
-ROW_PREFIX = "db:"  # follows the application's prefix in the schedule names of rows
-NAME_CHARS = 120  # of a row's name, so that the schedule's name stays within its limit
+ROW_PREFIX = "db:"  # a row's schedule is named "<application prefix>db:<row name> #<primary key>"
+ROW_NAME_CHARS_MAX = 120  # longer row names are truncated, because the length of a schedule's name is limited
 CELERY_TASK_PREFIX = "celery."  # Celery's own tasks, such as celery.backend_cleanup, are not scheduled
 NEEDS_ALIAS = f"django-celery-beat needs the import alias; {alias.INSTALL_HINT}"
 OTHER_SCHEDULER = "use beat_schedule, or the DatabaseScheduler of django-celery-beat"
@@ -45,7 +47,7 @@ def is_configured(app: Application) -> bool:
 
 
 def is_used(app: Application) -> bool:
-    """Return whether the application keeps its schedules in django-celery-beat. Warns if the setting is ignored.
+    """Return whether django-celery-beat is both configured and usable. Warn if `beat_scheduler` is ignored.
 
     django-celery-beat works only with the import alias, which makes `import celery` resolve to `quorate.celery`.
     """
@@ -93,7 +95,7 @@ class DatabaseSchedules:
             models.PeriodicTask.objects.update_or_create(name=entry.name, defaults=values)
 
     def sync(self) -> None:
-        """Update the cluster and the rows. Errors are logged, or an outage would flood the dead-letter queue."""
+        """Run one sync. Errors are only logged, so that an outage does not flood the dead-letter queue."""
         try:
             self._sync()
         except (Refused, Unavailable, import_module("django.db").Error) as error:
@@ -102,43 +104,49 @@ class DatabaseSchedules:
     def _sync(self) -> None:
         """Add or update the schedule of each enabled row, and remove the schedules of all other rows."""
         schedules = self._app.connection.client.schedules
-        # Starts with all schedules of rows. Those that are still wanted are taken out, and the rest is removed.
-        # `coming=0` leaves out their upcoming fire times, which are not needed.
-        stale = {one.name: one for one in schedules.list(coming=0) if one.name.startswith(self.prefix)}
+        # The schedules that earlier syncs created. `coming=0` omits their upcoming fire times.
+        unmatched = {view.name: view for view in schedules.list(coming=0) if view.name.startswith(self.prefix)}
         rows = _models().PeriodicTask.objects.filter(enabled=True).exclude(task__startswith=CELERY_TASK_PREFIX)
         for row in rows.select_related("interval", "crontab", "clocked"):
             try:
-                desired = self._desired_schedule(row, stale.get(self.prefix + _schedule_name(row)))
-                if desired is not None and not _is_same(desired, stale.get(desired.name)):
+                current = unmatched.get(self.prefix + _schedule_name(row))
+                desired = self._update_row(row, current)
+                if desired is not None and not _is_same(desired, unmatched.get(desired.name)):
                     schedules.add_made(desired, replace=True)
             except (Refused, ValueError, TypeError, OverflowError) as error:  # must not hold up the other rows
                 self._log_once(row, error)
             else:
-                stale.pop(desired.name if desired else "", None)  # a row that has ended leaves its schedule stale
-        for name in stale:
+                if desired is not None:
+                    unmatched.pop(desired.name, None)
+        for name in unmatched:  # their rows are deleted, disabled or invalid
             schedules.remove(name)
 
-    def _desired_schedule(self, row: Any, current: ScheduleView | None) -> Schedule | None:
-        """Record a new firing of `current` in the row. Return the row's schedule, or disable a row that has ended."""
+    def _update_row(self, row: Any, current: ScheduleView | None) -> Schedule | None:
+        """Record the latest firing of the row's `current` schedule, and disable the row if it will not fire again.
+
+        Return the schedule that the cluster should have for the row, or None if it should have none.
+        """
         desired = schedule_for(self._to_row(row), self.prefix)
         changes: dict[str, Any] = {}
         if current is not None and _has_fired(current, desired, _aware(row.last_run_at)):
-            # The schedule has fired. Recording that can change the schedule, so it is computed again.
             row.last_run_at = _for_database(datetime.fromtimestamp(current.last_ms / 1000, UTC))
             row.total_run_count = max(row.total_run_count + 1, current.fired)
             changes = {"last_run_at": row.last_run_at, "total_run_count": row.total_run_count}
-            desired = schedule_for(self._to_row(row), self.prefix)
+            desired = schedule_for(self._to_row(row), self.prefix)  # the schedule can depend on `last_run_at`
         expires = _aware(row.expires)
-        # Disable a one-off row that has fired, or a row that has expired.
-        if (row.one_off and row.total_run_count) or (expires is not None and expires <= datetime.now(UTC)):
-            changes |= {"enabled": False, "last_run_at": None} | ({"total_run_count": 0} if row.one_off else {})
-        # Not `save`, which would undo a concurrent edit and move `date_changed`.
+        is_fired_one_off = row.one_off and row.total_run_count
+        has_ended = is_fired_one_off or (expires is not None and expires <= datetime.now(UTC))
+        if has_ended:
+            changes |= {"enabled": False, "last_run_at": None}
+            if row.one_off:
+                changes["total_run_count"] = 0
+        # Use a conditional `update`, because `save` would overwrite a concurrent edit and change `date_changed`.
         if changes and not type(row).objects.filter(pk=row.pk, date_changed=row.date_changed).update(**changes):
-            return current  # the row was edited meanwhile, so the next run decides
-        return None if "enabled" in changes else desired
+            return current  # the row was edited meanwhile, so the next sync decides
+        return None if has_ended else desired
 
     def _to_row(self, row: Any) -> Row:
-        """Convert a `PeriodicTask` model instance to a `Row`. Raises `Refused` if it is not supported."""
+        """Copy a `PeriodicTask` to a `Row`, the input of `schedule_for`. Raises `Refused` if it is unsupported."""
         loads = import_module("kombu.utils.json").loads
         args, kwargs = loads(row.args or "[]"), loads(row.kwargs or "{}")
         if not isinstance(args, list) or not isinstance(kwargs, dict):
@@ -152,7 +160,7 @@ class DatabaseSchedules:
             entry=Entry(
                 name=_schedule_name(row),
                 task=row.task,
-                when=_when(row),
+                when=_timing_of(row),
                 args=stored_args,
                 kwargs=stored_kwargs,
                 options=options,
@@ -173,10 +181,10 @@ class DatabaseSchedules:
 
 def _schedule_name(row: Any) -> str:
     """Return a name with the primary key, so that a new row never inherits the firings of a deleted one."""
-    return f"{row.name[:NAME_CHARS]} #{row.pk}"
+    return f"{row.name[:ROW_NAME_CHARS_MAX]} #{row.pk}"
 
 
-def _when(row: Any) -> object:
+def _timing_of(row: Any) -> object:
     """Return the row's timing as a `timedelta`, a `crontab` or a `datetime`."""
     if row.interval is not None:
         return timedelta(**{row.interval.period: row.interval.every})
@@ -192,7 +200,8 @@ def _timing_columns(schedule: object, zone: str) -> dict[str, Any]:
 
     An equal instance is reused. `get_or_create` is avoided because the table may contain duplicates.
     """
-    options, values = when(schedule, zone), dict[str, Any]()
+    options = when(schedule, zone)  # has either a "cron" expression or an interval, "every_s"
+    values: dict[str, Any] = {}
     if "cron" in options:
         names = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
         field, model = "crontab", _models().CrontabSchedule
