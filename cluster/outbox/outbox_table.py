@@ -93,6 +93,7 @@ class OutboxTable:
         self.reschedule = f"UPDATE {name} SET try_ms = :try_ms, refusals = :refusals, error = :error WHERE id = :id"
         self.delete = f"DELETE FROM {name} WHERE id = :id"
         self.select_refused = f"SELECT {columns} FROM {name} WHERE refusals > 0 ORDER BY id LIMIT :count"
+        self.select_refused_ids = f"SELECT id FROM {name} WHERE refusals > 0"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,7 +21,7 @@ from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.outcome import JsonOption, local_time, reporting_errors
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.outbox.database import connector, describe_error
+from quorate.cluster.outbox.database import connector, database_of, describe_error
 from quorate.cluster.outbox.outbox import Outbox
 from quorate.cluster.outbox.outbox_table import TABLE, OutboxTable
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -66,7 +66,7 @@ def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, lo
 def list_refused(
     client: Client, database: DatabaseOption, table: TableOption = TABLE, json_output: JsonOption = False
 ) -> None:
-    """List the outbox tasks that the cluster refused, oldest first."""
+    """List the oldest 1,000 outbox tasks that the cluster refused."""
     with _connected(database, table) as connection:
         found = Outbox(client, table=table).refused(connection)
     if json_output:
@@ -94,9 +94,8 @@ def retry(
 ) -> None:
     """Have the relay submit refused tasks again."""
     with _connected(database, table) as connection:
-        task_outbox = Outbox(client, table=table)
-        selected = _selected_ids(task_outbox, connection, ids, select_all)
-        task_outbox.retry(connection, selected)
+        selected = _selected_ids(connection, table, ids, select_all)
+        Outbox(client, table=table).retry(connection, selected)
         connection.commit()
     echo(f"{counted(len(selected), 'task')} will be resubmitted")
 
@@ -112,9 +111,8 @@ def discard(
 ) -> None:
     """Delete refused tasks from the outbox without running them."""
     with _connected(database, table) as connection:
-        task_outbox = Outbox(client, table=table)
-        selected = _selected_ids(task_outbox, connection, ids, select_all)
-        task_outbox.discard(connection, selected)
+        selected = _selected_ids(connection, table, ids, select_all)
+        Outbox(client, table=table).discard(connection, selected)
         connection.commit()
     echo(f"{counted(len(selected), 'task')} discarded")
 
@@ -126,11 +124,11 @@ def sql(table: TableOption = TABLE) -> None:
         echo(f"{OutboxTable(table).create};")
 
 
-def _selected_ids(task_outbox: Outbox, connection: Any, ids: list[str] | None, select_all: bool) -> list[str]:
+def _selected_ids(connection: Any, table: str, ids: list[str] | None, select_all: bool) -> list[str]:
     """Return the selected IDs. Raises `Refused` for an unknown ID, so that a typo is not reported as a success."""
     if not ids and not select_all:
         raise Refused("no tasks selected: give IDs from `quorate outbox list`, or --all")
-    refused = [row.id for row in task_outbox.refused(connection)]
+    refused = [row_id for (row_id,) in database_of(connection).execute(OutboxTable(table).select_refused_ids, {})]
     if missing := sorted(set(ids or ()) - set(refused)):
         raise Refused(f"no refused task has the ID {missing[0][:40]!r}: see `quorate outbox list`")
     return ids or refused

@@ -56,6 +56,23 @@ def test_refused_tasks_are_discarded_and_no_others(shop: sqlite3.Connection, tmp
     assert shop.execute("SELECT id FROM quorate_outbox").fetchall() == [(waits,)]
 
 
+@pytest.mark.parametrize("action", ["retry", "discard"])
+def test_commands_reach_more_refused_tasks_than_are_listed(
+    shop: sqlite3.Connection, tmp_path: Path, action: str
+) -> None:
+    ids = [f"{number:032x}" for number in range(1500)]
+    shop.executemany(
+        "INSERT INTO quorate_outbox (id, format, handler, arguments, options, submitted_ms, refusals) "
+        "SELECT ?, format, handler, arguments, options, submitted_ms, 1 FROM quorate_outbox LIMIT 1",
+        [(row_id,) for row_id in ids],
+    )
+    shop.commit()
+
+    assert outbox(tmp_path, action, ids[-1]).exit_code == 0
+    assert "1500 tasks" in outbox(tmp_path, action, "--all").stdout
+    assert shop.execute("SELECT count(*) FROM quorate_outbox WHERE refusals > 0").fetchone() == (0,)
+
+
 @pytest.mark.parametrize(
     ("url", "said", "code"),
     [
