@@ -1,11 +1,11 @@
 """The client protocol, as generators that yield `Ask` and `Pause` steps and receive the responses.
 
-The blocking and asyncio clients drive the same steps, so retries, failover and key blocks are implemented once and
-tested without a clock. If a node is unavailable, the next one is tried. After each full round, the steps pause with
-exponential backoff, until the caller's deadline. Keys are reserved before a task is sent, so repeating an unanswered
-submit does not create a second task.
+The blocking and asyncio clients drive the same steps, so the protocol is implemented once and tested without a clock.
+If a node is unavailable, the next one is tried. After each full round of the nodes, the steps pause with exponential
+backoff, until the caller's deadline.
 
-A *key* is a task's integer ID. The client reserves keys from the cluster in *blocks*, and *draws* one for each task.
+A *key* is a task's integer ID. The client reserves keys from the cluster in *blocks*, and *draws* one for each task
+before sending it. Repeating an unanswered submit therefore does not create a second task.
 
 An *order key* is something else: a string that makes the tasks that share it run in the order of their submission. If
 one of them is refused, the client does not send the later ones, because they would run before it.
@@ -49,10 +49,10 @@ PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
 RESULT_PAUSE_S = 0.05  # a node learns that a task has finished before it has read the result from Kafka
 RESULT_GRACE_S = 5.0  # the longest wait for the result of a task that has finished
-KEYS_LISTED_MAX = 5
-LAST_ERROR_KEYS_MAX = 100
+KEYS_LISTED_MAX = 5  # keys shown in the message of `WaitTimeout`
+LAST_ERROR_KEYS_MAX = 100  # tasks that `last_error` examines
 LAST_ERROR_MIN_WAIT_S = 0.5  # after a shorter wait, `WaitTimeout` does not name the last error
-LAST_ERROR_SEARCH_S = 3.0
+LAST_ERROR_SEARCH_S = 3.0  # the longest that `last_error` may take
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,11 +100,12 @@ class Conversation:
         Tasks without a key get one first. A task that is answered with "unavailable" is retried until the deadline, and
         then returned with that code. A task that is answered with "resource-exhausted" is not retried.
 
-        Without `on_keys_assigned`, the tasks are one caller's sequence. When one is refused, the later tasks with its
-        order key fail too, unless they have already been answered.
+        Normally the tasks are one caller's sequence. When one is refused, the later tasks with its order key fail too,
+        unless they have already been answered.
 
-        With `on_keys_assigned`, the tasks are concurrent submits of separate callers that were batched together, so
-        a refusal affects no other task. The callback is called with the keys of all tasks before any is sent.
+        Only the submit batcher, which combines the concurrent submits of separate callers, passes `on_keys_assigned`.
+        The callback receives the keys of all tasks before any is sent. Its presence also marks the tasks as
+        independent, so that a refusal affects no other task.
         """
         deadline = self.clock() + timeout_s
         keyless_count = sum(not task.key for task in tasks)
@@ -135,7 +136,7 @@ class Conversation:
                     )
                 pending = still_pending(set(batch))
                 continue
-            except Unavailable as error:  # they may be stored, so the caller needs their keys for a retry
+            except Unavailable as error:  # the tasks may have been stored, so a retry must use the same keys
                 for index in pending:
                     answers[index] = Submitted(key=keys[index], error=str(error), code="unavailable")
                 break

@@ -1,19 +1,22 @@
-"""Carries the IANA time zones of the datetimes in a payload, and the list of its typed arguments.
+"""Preserves the time zones of the datetimes in a payload (the msgpack encoding of a task's arguments or result).
 
-The msgpack data holds a datetime as ISO 8601 text with a fixed offset, which is all that Java, C, Go and older Python
-workers accept. Zone names therefore travel beside the data. Inside a Quorate process they are a prefix, so that a
-payload remains one `bytes` value:
+A datetime is encoded as ISO 8601 text with a fixed offset, which is all that Java, C, Go and older Python workers
+accept. That text loses the zone's name, so the names are kept in a separate msgpack list, called `zones`. It has a
+`[name, count]` entry for each series of consecutive datetimes in the same zone, with "" for a fixed offset. For two
+datetimes in Paris followed by one with a fixed offset, it is:
 
-    0xC1, msgpack [[zone, count], ...], the msgpack data
+    [["Europe/Paris", 2], ["", 1]]
 
-The list covers the datetimes in the order of their appearance, with "" for a fixed offset. No msgpack value starts with
-0xC1, and a payload without zones has no prefix. Code that passes a payload to another language or release must call
-`split_zones` first.
+Despite its name, which stored records and gRPC messages also use, `zones` holds one more thing. A dataclass or a
+pydantic model is encoded as an ordinary map, which any worker can read. So that a Python worker can rebuild the
+objects, a last entry lists the arguments that contained them, by position or name: `{"typed": [0, "customer"]}`.
 
-If the payload holds a call's arguments, the list may end with `{"typed": [position or name, ...]}`: the arguments in
-which the caller passed a dataclass or a pydantic model. Such arguments are stored as maps, from which the worker
-rebuilds the objects. This entry is in the prefix too, so that other readers see only ordinary maps. The whole list is
-called `zones`, because that is its name in stored records and in the gRPC messages.
+Inside a Quorate process, `zones` is prefixed to the data, so that a payload remains one `bytes` value:
+
+    0xC1, zones, data
+
+No msgpack value starts with 0xC1, and the prefix is omitted if `zones` is empty. Code that passes a payload to another
+language or release must first remove the prefix with `split_zones`.
 """
 
 from __future__ import annotations
@@ -63,7 +66,8 @@ def decode_zones(zones: bytes) -> tuple[Iterator[str], frozenset[int | str]]:
     """Reverse `encode_zones`. For damaged input, this function or its iterator raises `ValueError` or `TypeError`."""
     entries = list(msgpack.unpackb(zones))
     typed = entries.pop().get(TYPED, ()) if entries and type(entries[-1]) is dict else ()
-    return (one for name, count in entries for one in repeat(name, count)), frozenset(typed)
+    name_per_datetime = (zone for name, count in entries for zone in repeat(name, count))
+    return name_per_datetime, frozenset(typed)
 
 
 def zone_name(moment: datetime) -> str:
@@ -84,7 +88,9 @@ def in_zone(moment: datetime, name: str) -> datetime:
     zone = _find_zone(name)
     if zone is None:
         raise PayloadError(f"the time zone {name[:100]!r} is unknown on this machine; update its tzdata package")
-    for fold in (0, 1):  # unlike astimezone, this keeps a wall-clock time that daylight saving time skips
+    # Keep the wall-clock time if the offset allows it. `astimezone` would change a time that does not exist in the
+    # zone, such as 02:30 on the night when the clocks go forward.
+    for fold in (0, 1):
         same_wall_clock = moment.replace(tzinfo=zone, fold=fold)
         if same_wall_clock.utcoffset() == moment.utcoffset():
             return same_wall_clock

@@ -1,20 +1,16 @@
-"""The scheduler's record of the batches in each runner.
+"""The scheduler's record of the tasks that it has sent to each *runner* (a worker process or remote worker).
 
-A *runner* is a worker process or remote worker. It has a number of *slots*, each of which runs one batch at a time. The
-scheduler sends it tasks in batches, and numbers the tasks in ascending order as it does so.
+The scheduler numbers tasks in ascending order and sends them in batches. A runner has a number of *slots*, each of
+which runs one batch at a time. `RunnerLoad` lists a runner's batches, and matches the task numbers in the runner's
+results to them.
 
 A batch usually has one task. It can have several in two cases:
 
 - The batch is *brief*: its tasks are so fast that together they take a few milliseconds.
-- Its handler is a *batch handler*, which takes many tasks in one call.
+- Its handler is a batch handler, which takes many tasks in one call.
 
-Separately, the scheduler classes tasks as *short* or *long* by their measured run time. Only short tasks can be brief.
-
-*Load* measures how much capacity the unfinished tasks take up. It is an integer, and `SLOT` is the load of a full slot.
-Each task of a short batch adds `task_load`, which can be a fraction of that. Any other batch, and any call of a batch
-handler, adds `SLOT`. `Backlog` keeps the totals.
-
-Tasks usually end in the order in which they were sent, and are then removed with a slice rather than a search.
+Each batch also records its *load*, the capacity that its unfinished tasks take up, from which `Backlog` keeps totals.
+Load is an integer, and `SLOT` is the load of one full slot.
 """
 
 from __future__ import annotations
@@ -35,12 +31,15 @@ class RunnerState(StrEnum):
     STARTING = "starting"
     READY = "ready"
     DRAINING = "draining"
-    DOOMED = "doomed"  # a `Kill` has been issued
+    DOOMED = "doomed"  # the scheduler has ordered it to be killed
 
 
 @dataclass(slots=True, eq=False)
 class Batch:
     """Tasks of one queue that were sent together, numbered from `first`.
+
+    The scheduler classes a handler's tasks as short or long by their measured run time. Only tasks that are known to be
+    short can form a brief batch.
 
     Attributes:
         tasks: The tasks. One that has ended is replaced by `None`, unless the whole batch ended together.
@@ -48,19 +47,20 @@ class Batch:
         sent_s: When the batch was sent.
         estimate_s: The run time that fair scheduling has so far charged to the handler for this batch.
         is_long: The tasks were classed as long when they were sent, or have since turned out to be long.
-        is_unknown: The handler has not been measured enough to rule out that the tasks are long.
+        is_unknown: The tasks may be long, because too few runs of their handler have been measured.
         is_brief: The batch is expected to end within a few milliseconds, so another may be queued behind it.
         is_recalled: The runner has been asked to give back the tasks that have not started.
-        is_lent: The batch's task is waiting for other tasks, so its slot may be used meanwhile.
-        task_load: The load of one task, which applies unless the batch is long, unknown, lent or a single call.
-        load: The amount that the batch currently adds to the total loads of its handler and its lane.
-        pool_load: The amount that it adds to the total of its pool of runners: `load`, or 0 if the batch is long,
-            unknown or lent.
+        is_lent: The batch's task is waiting for other tasks, and has lent out its slot in the meantime.
+        task_load: The load of one short task, which can be a fraction of `SLOT`.
+        load: The batch's current load, as counted in the totals of its handler and its lane. It is `task_load` per
+            unfinished task, or `SLOT` for the whole batch if `is_long`, `is_unknown`, `is_lent` or `is_call` is set.
+        pool_load: The load as counted in the total of its pool of runners, which covers only short work. It equals
+            `load`, or 0 if `is_long`, `is_unknown` or `is_lent` is set.
         started_at_s: When the batch is assumed to have started: when it was sent, or when the batch ahead of it ended.
         left: Number of tasks that have not ended.
         form: The type of runner (process, threads or event loop) that the queue used when the batch was sent.
         lane: The class of the tasks (short or long, CPU-bound or I/O-bound) when the batch was sent.
-        is_call: A batch handler runs all of the tasks in one call.
+        is_call: The tasks are passed to a batch handler in a single call.
     """
 
     first: int
@@ -148,7 +148,7 @@ class RunnerLoad:
             self.slow_batches -= 1
 
     def mark_slow(self, batch: Batch) -> None:
-        """Mark a batch as slower than expected, so that nothing more is sent behind it."""
+        """Mark a batch as no longer brief, so that nothing more is sent behind it."""
         if batch.is_brief:
             batch.is_brief = False
             self.slow_batches += 1
@@ -186,17 +186,17 @@ class RunnerLoad:
                 index += 1
                 continue
             offset = number - batch.first
-            # Usually the next numbers are consecutive, so one slice covers them, up to the end of the batch. If they
-            # are not, handle a single task.
+            # Tasks usually end in the order in which they were sent, so one slice can take the next numbers, up to the
+            # end of the batch. If those numbers are not consecutive, take a single task.
             length = min(len(batch.tasks) - offset, count - index)
             if length > 1 and list(numbers[index : index + length]) != list(range(number, number + length)):
                 length = 1
-            part = batch.tasks[offset : offset + length]
+            ended_tasks = batch.tasks[offset : offset + length]
             if length == len(batch.tasks) == batch.left:  # the whole batch ends together
                 batch.left = 0
             else:
                 batch.tasks[offset : offset + length] = [None] * length
-                batch.left -= length - part.count(None)
-            groups.append((batch, part, batch.left == 0))
+                batch.left -= length - ended_tasks.count(None)
+            groups.append((batch, ended_tasks, batch.left == 0))
             index += length
         return groups

@@ -1,11 +1,16 @@
-"""The *runner* for one remote worker: the object through which the node sends it tasks and commands.
+"""Lets the node's executor control a remote worker as it does a local worker process, through the `Runner` interface.
 
-A runner is used only by the executor's main loop, and never blocks. The same runner is kept when its worker reconnects;
-`RemoteSession` tracks the connection and the tasks. The worker's messages are converted to those of a local worker
-process, so the rest of the executor treats both alike.
+`RemoteRunner` turns the executor's commands into gRPC messages, and the worker's replies into the messages that a local
+process would send. Only the executor's main loop uses it, and it never blocks. Each task is identified by the `number`
+that it got when it was sent, and is *open* until its result arrives.
 
-A task is identified by the `number` that it got when it was sent, and is *open* until its result arrives. The *lease*
-is the node's time-limited right to run the tasks that it has claimed. When the lease expires, the worker stops them.
+A remote worker differs from a local process in two ways:
+
+- Its connection can break. The runner outlives the gRPC stream, and `resume` continues on a new one. `RemoteSession`
+  tracks the connection and the open tasks.
+- The node cannot kill it. The node can only *give up* on a task: ask the worker to stop it, and stop waiting for its
+  result. Tasks that must not run twice also need a *lease*, a time-limited permission that the node renews in its
+  replies to the worker's heartbeats. If the lease expires, the worker stops those tasks itself.
 """
 
 from __future__ import annotations
@@ -31,7 +36,7 @@ from quorate.executor.task import Form, Status, Task
 
 DISCONNECT_GRACE_S = 2.0  # time for a drained worker to receive its last acknowledgment and disconnect
 
-_number = itemgetter(0)  # the task number of a `ResultRow`
+_task_number = itemgetter(0)  # of a `ResultRow`
 
 
 class RemoteRunner(Runner):
@@ -39,6 +44,8 @@ class RemoteRunner(Runner):
 
     Args:
         number: The ID of this runner. It is unrelated to task numbers.
+        source: The group of handlers that the worker serves.
+        handlers: The declarations of those handlers, which supply the tasks' timeouts.
         hello: The worker's first message, with its name and its number of slots.
         return_s: How long the worker may stay disconnected before it is considered gone.
 
@@ -66,6 +73,7 @@ class RemoteRunner(Runner):
         self.is_ready = True
         self.is_leaving = False
         self._handlers = {handler.name: handler for handler in handlers}
+        # A handler's check (whether a task's effect has happened) is sent like a task, and has its own timeout.
         for check in [handler.check_handler() for handler in handlers]:
             if check is not None:
                 self._handlers[check.name] = check
@@ -85,7 +93,8 @@ class RemoteRunner(Runner):
         """Send a batch of tasks, numbered consecutively from `first`."""
         limits_s = timeouts_s(tasks, self._handlers)
         self.session.sent(first, limits_s)
-        # Convert the last heartbeat's arrival to Unix time for each batch, because the wall clock can be adjusted.
+        # Expiry times are sent relative to the last heartbeat, so that the two machines' clocks need not agree. Its
+        # arrival is converted to Unix time again for each batch, because the wall clock can be adjusted.
         _, arrived_s = self._last_heartbeat
         heartbeat_arrived_s = time.time() - (time.monotonic() - arrived_s)
         self._put(partial(run_message, first, tasks, limits_s, heartbeat_arrived_s))
@@ -106,7 +115,7 @@ class RemoteRunner(Runner):
             self._put(lambda: pb.ToWorker(drain=pb.Drain()))
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Record the lease. A new lease is sent immediately, and a renewal with the next heartbeat reply."""
+        """Set or renew the lease. A new lease is sent immediately, and a renewal with the next heartbeat reply."""
         previous_lease, _ = self._lease
         is_new = previous_lease != lease
         self._lease = lease, until_s
@@ -122,7 +131,10 @@ class RemoteRunner(Runner):
             self.kill_as_crash()
 
     def kill_as_crash(self) -> None:
-        """End the session and close the stream. Unlike `kill`, this records no reason."""
+        """End the session and close the stream, without recording a reason as `kill` does.
+
+        Open tasks count as crashed unless `kill` gave a reason. With no open tasks, this is an ordinary disconnection.
+        """
         self.session.end()
         self._stream.close(self.how_it_ended)
 
@@ -131,8 +143,9 @@ class RemoteRunner(Runner):
         self.cancel(number)
         if self.session.give_up(number):
             error = f"{why}; {self.name} was asked to stop the task, but may still be running it"
-            # A `ResultRow`: number, status, result, error, traceback, sample, output, fault.
-            self.received.append(["abandoned", [[number, status.value, None, error, None, None, None, None]]])
+            # The fields of a `ResultRow`: number, status, result, error, traceback, sample, output, fault.
+            row: list[object] = [number, status.value, None, error, None, None, None, None]
+            self.received.append(["abandoned", [row]])  # the task has an outcome, but its code may still be running
 
     # The worker's state.
 
@@ -141,7 +154,7 @@ class RemoteRunner(Runner):
         return self.session.running(time.monotonic())
 
     def check_timeouts(self, now: float) -> None:
-        """Give up on overdue tasks, and detect a worker that is stuck, drained, silent or gone."""
+        """Give up on overdue tasks, and disconnect a worker that is stuck, has drained or has gone silent."""
         previous_state = self.session.state
         for number in self.session.overdue(now):
             self._give_up(number, Status.TIMED_OUT, f"the task ran {GIVE_UP_S:g} s past its timeout")
@@ -149,7 +162,7 @@ class RemoteRunner(Runner):
             why = "all of the worker's slots are occupied by tasks that do not stop"
             self.kill(KillReason(number=None, status=Status.LOST, why=why))
         is_grace_over = self.drain_started_at_s is not None and now - self.drain_started_at_s > DISCONNECT_GRACE_S
-        if is_grace_over and not self.session.open_numbers:
+        if is_grace_over and not self.session.open_numbers:  # the worker has drained, but has not disconnected
             self.kill_as_crash()
         if self.session.update_state(now) is not previous_state:  # the worker now counts as disconnected or gone
             self._stream.close("the worker sent no message for too long")
@@ -157,7 +170,7 @@ class RemoteRunner(Runner):
     def final_statuses(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """Return a final status for each task that has no result after the worker is gone.
 
-        All of them count as started, because the worker's progress is unknown.
+        All of these tasks count as running, because the worker's progress is unknown.
         """
         numbers = list(unanswered)
         return statuses_after_exit(numbers, last_started=0, running=numbers, killed=self.killed)
@@ -199,17 +212,17 @@ class RemoteRunner(Runner):
     def receive(self, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
         """Handle a message. `rows` are the task results in it, as converted by `read_task_ends`."""
         self.session.message_arrived(now)
-        match message.WhichOneof("word"):
+        match message.WhichOneof("word"):  # the type of the message
             case "ended":
                 results, stopped = self.session.ended(message.ended.serial, rows)
                 self.received += as_messages(results, self._recalled)
                 if self._cancelled or self._recalled:
-                    numbers = list(map(_number, rows))
+                    numbers = list(map(_task_number, rows))
                     self._cancelled.difference_update(numbers)
                     self._recalled.difference_update(numbers)
                 if stopped:  # tasks that the node had given up on, and that have now ended
                     self.received.append(["stopped", stopped])
-            case "beat":
+            case "beat":  # a heartbeat
                 self._last_heartbeat = message.beat.number, now
                 self._send_lease()
             case "progress" if message.progress.number in self.session.open_numbers:
@@ -254,6 +267,6 @@ class RemoteRunner(Runner):
         self._stream.put(lambda: self._with_acknowledgment(make()))
 
     def _with_acknowledgment(self, message: pb.ToWorker) -> pb.ToWorker:
-        """Add the serial number of the last result message received, so that the worker need not resend it."""
+        """Set `heard` to the serial number of the last result message received, so the worker need not resend it."""
         message.heard = self.session.received
         return message

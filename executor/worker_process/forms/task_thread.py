@@ -110,7 +110,7 @@ class TaskThread:
                     raise_in_thread(self._thread.ident or 0, why)
 
     def _allow_interrupts(self) -> None:
-        """Allow interrupts in this thread, and raise one that has already arrived."""
+        """Allow interrupts in this thread. If one was requested before this call, raise it now."""
         with self._lock:
             if self.interrupted is not None:
                 raise self.interrupted
@@ -151,7 +151,8 @@ class TaskThread:
         if error is None:
             results.succeed(number, task, value, self._sample, output)
         else:
-            # `INTERRUPTED` is `INTERRUPTS` plus the error with which an interrupted Java or C handler ends.
+            # A Python handler ends with the interrupt itself, and a Java or C handler with `ForeignError`.
+            # `INTERRUPTED` covers both.
             interrupted_by = self.interrupted if isinstance(error, INTERRUPTED) else None
             results.fail(number, task, self.call, error, interrupted_by, self._sample, output)
 
