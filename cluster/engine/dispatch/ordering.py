@@ -1,21 +1,23 @@
 """Keeps tasks that must run one at a time from being dispatched before their turn.
 
-Tasks that a user submits with the same `order_key` run in the sequence of their submits. The *ledger*, the state that
-Raft replicates, keeps their integer IDs (keys) in a list, called an *order*. It also records which keys are executed,
-meaning finished. Only the *head* of an order, its first unfinished task, may start.
+Tasks that are submitted with the same `order_key` must run in sequence, but the node's in-memory queues (`Index`) know
+nothing of whose turn it is. The sequence is stored in the *ledger*, the state that Raft replicates, as a list of task
+IDs called an *order*. Only the *head* of an order, its first unfinished task, may start. In the code, `key` is always a
+task ID, never an `order_key`.
 
-The dispatcher takes task records from the node's in-memory queues (`Index`), which know nothing of whose turn it is.
-`Ordering.take` filters those records: it passes on the heads, and keeps the others waiting here, where they delay no
-other order. Suppose that an order is [7, 8, 9]. Task 7 is dispatched, and 8 and 9 wait. `Ordering.poll` frequently
-checks whether 7 has been executed, and then puts 8 back at the front of its queue. About once a second, `poll` also
-reviews all waiting records, and drops those whose tasks were cancelled or have run elsewhere.
+Suppose that an order is [7, 8, 9]:
 
-A submit adds its key to the order before it writes the record to Kafka, and *confirms* the key afterward. An
-unconfirmed task may not start. If its record is here but its key stays unconfirmed, the submitter may have died, so the
-review confirms the key.
+1. `Ordering.take` takes the three tasks' records from their queue. It returns 7 to be dispatched. 8 and 9 wait here,
+   where they delay no other order.
+2. `Ordering.poll` frequently asks the ledger whether 7 has finished (`Ledger.executed`). Once it has, `poll` puts 8
+   back at the front of its queue. The tasks cannot overlap, even if the node that runs 7 was suspended, because the
+   ledger records 7 as finished only after every run of it has stopped.
 
-Task 8 cannot overlap with task 7, even if the node that runs 7 was suspended. A node must claim an ordered task in the
-ledger before running it, and a claimed task is recorded as executed only after every run of it has stopped.
+A submit adds its key to the order, writes the record to Kafka, and then *confirms* the key. Until then, the key is
+stored negated, as in [7, 8, -9], and its task may not start.
+
+About once a second, `poll` also reviews all waiting records. It drops those whose tasks were cancelled or have run
+elsewhere. It also confirms the keys that have stayed unconfirmed, because their submitter may have died.
 """
 
 from __future__ import annotations
@@ -38,9 +40,9 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
 POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
-# Each watched order lengthens the poll interval, and more so if the poll must read it from the table again.
+# Each order with waiting records lengthens the poll interval, and more so if every poll must look up its head again.
 POLL_S_PER_ORDER = 2e-6
-POLL_S_PER_REREAD_ORDER = 5e-5
+POLL_S_PER_REFRESHED_ORDER = 5e-5
 REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5  # the review interval, and what each waiting record adds to it
 # The values of waiting records may use this fraction of the index's cache budget. Further values are dropped, and read
 # from Kafka again when their turn comes.
@@ -74,10 +76,10 @@ class Ordering:
         self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key, each record's origin and offset
         self._counts_by_order: Counter[int] = Counter()  # the number of waiting records of each order
         # An order with waiting records is watched in one of two ways. Usually, each poll only checks whether its head
-        # has been executed. This maps such an order to the key of its head.
+        # has finished. This maps such an order to the key of its head.
         self._heads: dict[int, int] = {}
-        # If the order has no confirmed head, or the head's own record waits here, each poll rereads it from the table.
-        self._reread_orders: set[int] = set()
+        # If the order has no confirmed head, or the head's own record waits here, each poll looks up the head again.
+        self._orders_to_refresh: set[int] = set()
         # For each (order, key) that waits here and is unconfirmed, the time at which that was first noticed.
         self._unconfirmed: dict[tuple[int, int], float] = {}
         self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
@@ -126,7 +128,7 @@ class Ordering:
             if not self._counts_by_order[order]:
                 del self._counts_by_order[order]
                 self._heads.pop(order, None)
-                self._reread_orders.discard(order)
+                self._orders_to_refresh.discard(order)
         return removed
 
     def close(self, assignment: int) -> None:
@@ -143,25 +145,25 @@ class Ordering:
         """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
         if now < self._next_poll_s or not self._locations:
             return []
-        # Find the new heads of the orders whose head has been executed, and put their records back in their queues.
+        # Find the new heads of the orders whose head has finished, and put their records back in their queues.
         advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
-        heads = [self._refresh_head(order) for order in {*advanced, *self._reread_orders}]
+        heads = [self._refresh_head(order) for order in {*advanced, *self._orders_to_refresh}]
         for origin, records in self._remove_keys(heads).items():
             self._changed_s = now
-            # Records without a cached value use `give_back`, and are read from Kafka again. The rest use `restore`.
-            self._index.give_back(origin, [offset for offset, record in records.items() if not record.value])
-            rows = sorted(
+            uncached_offsets = [offset for offset, record in records.items() if not record.value]
+            self._index.give_back(origin, uncached_offsets)  # their values will be read from Kafka again
+            cached_rows = sorted(
                 (offset, encode_key(record.key), record.value) for offset, record in records.items() if record.value
             )
-            if rows:
-                self._index.restore(origin, RecordGroup(origin.queue, *zip(*rows, strict=True)), now)
+            if cached_rows:
+                self._index.restore(origin, RecordGroup(origin.queue, *zip(*cached_rows, strict=True)), now)
         # Back off with the time since the last change, and poll less often the more orders there are.
         self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
         return self._review(now) if now >= self._next_review_s else []
 
     def _poll_cost_s(self) -> float:
         """Return the time to add to the poll interval, which grows with the work that a poll takes."""
-        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REREAD_ORDER * len(self._reread_orders)
+        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REFRESHED_ORDER * len(self._orders_to_refresh)
 
     def _review(self, now: float) -> list[Propose]:
         """Drop the records of tasks that are already finished, and confirm keys that have stayed unconfirmed."""
@@ -169,7 +171,7 @@ class Ordering:
         keys = list(self._locations)
         for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(origin, list(records))
-        keys_of = cache(self._table.keys_of)  # the table negates unconfirmed keys, so `in` does not find them
+        keys_of = cache(self._table.keys_of)  # unconfirmed keys are stored negated, so `in` does not find them
         self._unconfirmed = {
             (order, key): since_s
             for (order, key), since_s in self._unconfirmed.items()
@@ -180,7 +182,8 @@ class Ordering:
 
     def _hold_back_non_heads(self, records: RawRecords, now: float) -> RawRecords:
         """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering."""
-        keys, ready_positions = keys_or_zeros(records.keys), []
+        keys = keys_or_zeros(records.keys)
+        ready_positions = []
         head_and_keys = cache(self._head_and_keys)
         for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
             try:
@@ -221,23 +224,23 @@ class Ordering:
     def _head(self, listed: KeyList) -> int:
         """Return the key whose turn it is, or 0 if there is none or it is unconfirmed."""
         first = listed.first_unfinished(self._ledger.executed)
-        return max(0, listed[first]) if first < len(listed) else 0  # the table negates unconfirmed keys
+        return max(0, listed[first]) if first < len(listed) else 0  # an unconfirmed key is negative
 
     def _refresh_head(self, order: int) -> int:
         """Read an order's head from the table again and return it. If there is none, the next poll tries again."""
         head = self._heads[order] = self._head(self._table.keys_of(order))
         if head:
-            self._reread_orders.discard(order)
+            self._orders_to_refresh.discard(order)
         else:
             del self._heads[order]
-            self._reread_orders.add(order)
+            self._orders_to_refresh.add(order)
         return head
 
     def _start_watching(self, order: int, head: int) -> None:
         """Start to watch an order. One that is already watched is left alone, so that no change of its head is missed."""
-        if order in self._heads or order in self._reread_orders:
+        if order in self._heads or order in self._orders_to_refresh:
             return
         if head and head not in self._locations:
             self._heads[order] = head
         else:
-            self._reread_orders.add(order)
+            self._orders_to_refresh.add(order)

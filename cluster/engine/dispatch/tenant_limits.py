@@ -1,20 +1,20 @@
 """Applies per-tenant concurrency limits on one node.
 
-An operator can limit how many tasks of a handler each tenant runs concurrently in the whole cluster. One handler and
-one tenant together are the *subject* of such a limit, whose size is called `total`. The nodes divide `total` into
-*shares* through the *ledger*, the state that Raft replicates. A node keeps a share only while it has tasks for it.
+An operator can cap how many tasks of a handler each tenant runs concurrently in the whole cluster. That number is the
+`total`, and the handler and tenant to which it applies are its *subject*. The nodes divide each total into *shares*,
+which they record in the *ledger*, the state that Raft replicates. Each node then enforces a local `limit` that is at
+most its share. For example:
 
-For example, `total` is 10, and node A has all of it: its `Share` in the ledger has `held=10`. Node B now gets tasks
-too, and publishes its demand as `wanted=10`. A sees this, and lowers its local `limit`, the number of tasks that it may
-run concurrently, to 5. As A's tasks end, it gives up the excess by sending the ledger a `ShareRequest` with `hold=5`.
-B requests the free part, and raises its own `limit` once the ledger has granted it.
+1. The total is 10. Only node A has tasks, so its share and its limit are both 10.
+2. Node B gets tasks too, and records its demand in the ledger.
+3. A sees the demand and lowers its limit to 5. As its running tasks end, it shrinks its share to 5.
+4. B requests the free 5, and raises its own limit once the ledger has granted them.
 
-The dispatcher, which picks the tasks to start, calls `capacity` to learn how many tasks of a queue may start, and
-`add_running` when tasks start or end. If none may start, it sets the queue aside until the queue appears in `woken`.
-Separately, `allot` is called regularly. It updates each `limit` from the ledger and returns the shares to request next.
+The dispatcher, which picks the tasks to start, asks `capacity` how many tasks of a queue may start. If none may, it
+sets the queue aside until the queue appears in `woken`. Separately, `allot` is called regularly. It updates the limits
+from the ledger and returns the shares to request next. A node keeps a share only while it has tasks for it.
 
-The ledger has space for a bounded number of subjects, so at most `SUBJECTS_MAX` are active on a node at a time. If
-there are more, they take *turns* at being active.
+The ledger's space is bounded, so a node has at most `SUBJECTS_MAX` active subjects. If there are more, they take turns.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share
 
 SUBJECTS_MAX = 300
-REQUEST_SUBJECTS_MAX = 300  # subjects per request that changes existing shares
-REQUEST_NEW_SUBJECTS_MAX = 50  # subjects per request for new shares
+REQUEST_SUBJECTS_MAX = 300  # subjects per batch of requests that change existing shares
+REQUEST_NEW_SUBJECTS_MAX = 50  # subjects per batch of requests for new shares
 AWAIT_S = 0.2  # how long a worker slot is kept free for a share that was just requested
 # The length of a subject's turn while others are waiting. A subject that is unused for this long also loses its turn.
 TURN_S = 2.0
@@ -42,7 +42,11 @@ def subject_of(queue: QueueId) -> str:
 
 
 class TenantShares(NamedTuple):
-    """Each subject's cluster-wide limit (`totals`) and the share to request from the ledger (`requests`)."""
+    """Each subject's total, and the request that this node should make for it.
+
+    A request asks the ledger for a share of size `hold`, and reports a demand of `wanted`. The ledger's current values
+    are the `held` and `wanted` of a `Share`.
+    """
 
     totals: Mapping[str, int]
     requests: Mapping[str, ShareRequest]
@@ -50,11 +54,11 @@ class TenantShares(NamedTuple):
     def next_request(
         self, own_share: Callable[[str], Share], other_shares: Callable[[str], Mapping[int, Share]]
     ) -> dict[str, ShareRequest]:
-        """Return the part of `requests` to send to the ledger next.
+        """Return the next batch of `requests` to send to the ledger.
 
-        A request contains only one of these groups, the first that is not empty: shares that shrink, other changes to
+        A batch contains only one of these groups, the first that is not empty: shares that shrink, other changes to
         existing shares, and new shares. New shares are requested a few at a time, because the ledger refuses the
-        whole request if it cannot accept one of them.
+        whole batch if it cannot accept one of them.
 
         `own_share` returns this node's share of a subject in the ledger, and `other_shares` those of the other nodes.
         """
@@ -87,7 +91,7 @@ class _Subject:
     """This node's state for one subject.
 
     Attributes:
-        total: The cluster-wide limit.
+        total: How many of the subject's tasks the whole cluster may run concurrently.
         since_s: The monotonic time at which the subject's turn started.
         used_s: The monotonic time at which `capacity` was last called for the subject, or `limit` last grew.
         limit: How many of the subject's tasks this node may run concurrently.
@@ -117,12 +121,12 @@ class TenantLimits:
         self._running: Counter[str] = Counter()  # dispatched tasks that have not ended, by subject
         self._subjects: dict[str, _Subject] = {}  # the active subjects
         self._awaiting_turn: dict[QueueId, int] = {}  # the queues that wait for a turn, each with its `total`
-        # Worker slots that are kept free until a share is granted, as {(handler, kind): (subject, deadline)}.
-        # A kind is a named subset of a handler's tasks.
-        self._awaiting_share: dict[tuple[str, str], tuple[_Subject, float]] = {}
+        # Each entry keeps a worker slot free until its subject gets a share or its deadline passes. The key is a
+        # handler and a kind, which is a named subset of the handler's tasks.
+        self._reserved_slots: dict[tuple[str, str], tuple[_Subject, float]] = {}
 
     def capacity(self, queue: QueueId, total: int, now: float) -> int:
-        """Return how many tasks of a queue may start, given its tenant's cluster-wide limit, `total`.
+        """Record that a queue has tasks, so that `allot` requests a share for it, and return how many may start.
 
         If none may, the queue appears in `woken` when that changes.
         """
@@ -138,7 +142,7 @@ class TenantLimits:
         if queue not in subject.queues:
             self.has_demand_changed = True
             if not subject.limit:
-                self._awaiting_share.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
+                self._reserved_slots.setdefault((queue.handler, queue.kind), (subject, now + AWAIT_S))
         subject.total = total
         subject.used_s = now
         subject.queues[queue] = None
@@ -152,13 +156,13 @@ class TenantLimits:
         Without a free slot, another handler's long tasks could fill every slot before the share is granted. The share
         would then go unused and be released, and the same would happen on every later request.
         """
-        if self._awaiting_share:
-            self._awaiting_share = {
+        if self._reserved_slots:
+            self._reserved_slots = {
                 handler_kind: (subject, deadline)
-                for handler_kind, (subject, deadline) in self._awaiting_share.items()
+                for handler_kind, (subject, deadline) in self._reserved_slots.items()
                 if not subject.limit and now < deadline
             }
-        return self._awaiting_share.keys()
+        return self._reserved_slots.keys()
 
     def mark_empty(self, queue: QueueId) -> None:
         """Record that a queue has no more tasks."""
@@ -205,7 +209,8 @@ class TenantLimits:
         """
         for name, subject in list(self._subjects.items()):
             if not subject.is_blocked and now - subject.used_s > TURN_S:
-                # The dispatcher has no free slots, or it would have called `capacity`. A share would go unused.
+                # The dispatcher has not called `capacity` for a while, which means that it has no free worker slots.
+                # Withdraw the subject's demand, because a share would go unused.
                 subject.queues.clear()
             if not subject.queues and name not in self._running:
                 del self._subjects[name]
