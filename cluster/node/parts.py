@@ -122,7 +122,7 @@ class Parts:
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
         guarantee = Guarantee(settings.guarantee)
         lane_for = core.labels.lane_for  # returns a task's lane, a class of tasks with similar cost
-        ledger_calls = NodeLedger(ledger)
+        node_ledger = NodeLedger(ledger)
         other_nodes = OtherNodes(ledger)
 
         # If the ledger is flushed only periodically, an offset commit must wait until its tasks' outcomes are on disk.
@@ -134,7 +134,7 @@ class Parts:
         self._upgrade = upgrade = Upgrade(ledger, core.version, has_legacy and may_have_old_nodes(settings), failed)
 
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
-        # all replicas must acknowledge.
+        # all replicas must acknowledge. `name` labels a producer's thread.
         prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
         bulk = TaskProducer(kafka, acks=settings.acks, name="tasks", partition_counts_from=prompt)
         durable = TaskProducer(kafka, acks="all", name="results")
@@ -146,8 +146,8 @@ class Parts:
             ledger,
             core.orders,
             durable,
-            on_owned=self._start_upkeep,
-            on_caught_up=self._start_reading,
+            on_owned=self._start_topic_upkeep,
+            on_caught_up=self._start_reading,  # called next, once this node's copy of the ledger is current
             failed=failed,
         )
 
@@ -163,8 +163,9 @@ class Parts:
             cancels=core.cancels,
             orders=core.orders,
         )
+        shared_consumer = self._ownership.kafka_client  # lets the scanner close its own consumer while it is idle
         self._scanner = scanner = LogScanner(
-            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=self._ownership.kafka_client
+            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=shared_consumer
         )
         self._flow = flow = FlowThread(context, scanner, durable, core.inbox, history_buffer, failed=failed)
         self._delayer = Delayer(
@@ -187,7 +188,7 @@ class Parts:
             dead_topic(prefix),
             durable,
             ttl_s=settings.result_ttl_s,
-            first_unissued_key=ledger_calls.high_water,
+            first_unissued_key=node_ledger.high_water,
             failed=failed,
         )
 
@@ -206,7 +207,7 @@ class Parts:
             max_backlog_s=limits.max_backlog_s,
             directory=other_nodes.directory,
             rules=limits.rules,
-            writes_task_log=upgrade.writes_task_log,
+            writes_task_log=upgrade.writes_task_log,  # whether tasks go to the task topic, or to the legacy topics
             may_issue_keys=self._ownership.is_confirmed.wait,
             absent=lambda: absent_handlers.day_by_handler,
         )
@@ -225,7 +226,7 @@ class Parts:
         run_statistics = NodeRuns(
             settings.name, executor, submitted=submits.stored_counts, retried=self._flow.retried, dead=self._flow.died
         )
-        self._scheduler = Scheduler(
+        self._scheduler = Scheduler(  # creates the tasks of schedules when they are due
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
         task_states = NodeTasks(  # answers queries about tasks' states and results
@@ -236,7 +237,7 @@ class Parts:
             core.reports,
             delay_lookup,
             is_stopping=core.is_stopping,
-            loss=lambda: self._ownership.loss,
+            loss=lambda: self._ownership.loss,  # describes an earlier ledger that was lost, if any
         )
         backlog = Backlog(
             submits,
@@ -249,6 +250,7 @@ class Parts:
         local_tasks = LocalTasks(settings.name, prefix, flow, executor)
         # Asks the other nodes for their tasks, and answers the same query from them.
         self._peer_queries = PeerQueries(settings.listen, ledger, local_tasks.reply, failed)
+        parts_with_counters = (flow, submits, dead, doubts, self._scheduler, scanner, missing, self._history)
         self.api = ApiComponents(
             ledger=ledger,
             topic_ownership=self._ownership,
@@ -282,7 +284,7 @@ class Parts:
                 limits.state,
                 core.labels.table,
                 why_not_ready=core.why_not_ready,
-                counted=(self._flow, submits, dead, doubts, self._scheduler, scanner, missing, self._history),
+                counted=parts_with_counters,
                 summary=lambda: flow.summary,
                 lane_for=lane_for,
                 drain=self._drain,
@@ -293,7 +295,7 @@ class Parts:
             handlers=core.handlers,
             missing=missing,
             upgrade=upgrade,
-            schedules=Schedules(ledger, core.schedules, submits),
+            schedules=Schedules(ledger, core.schedules, submits),  # adds, changes and lists schedules
             queues=QueueComponents(
                 ledger=ledger,
                 backlog=backlog,
@@ -308,9 +310,10 @@ class Parts:
         # 3. The parts that do periodic background work.
         tls = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
-            kafka, dead_topic(prefix), outcome_of=ledger_calls.outcome_of, is_settled=self._results.is_settled
+            kafka, dead_topic(prefix), outcome_of=node_ledger.outcome_of, is_settled=self._results.is_settled
         )
         self._topic_chores = TopicChores(settings, ledger, settled, self._ownership, failed=failed)
+        # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         self._cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
         self._housekeeping = Housekeeping(
             settings,
@@ -339,6 +342,7 @@ class Parts:
             failed=failed,
         )
 
+        # Obtains this node's shares of the tenants' concurrency limits.
         self._tenant_limit_shares = TenantLeases(flow, ledger, failed=failed)
 
     def start(self) -> None:
@@ -350,14 +354,14 @@ class Parts:
         for part in (self._upgrade, self._housekeeping, self._tenant_limit_shares, self._ownership):
             part.start()
 
-    def _start_upkeep(self) -> None:
+    def _start_topic_upkeep(self) -> None:
         """Start the parts that change topic settings, or delete or write records."""
         for part in (self._results, self._topic_chores):
             part.start()
 
     def _start_reading(self, lost_below: int) -> None:
         """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
-        self._flow.lose_ledger(lost_below)
+        self._flow.lose_ledger(lost_below)  # only records the boundary
         for part in (self._scanner, self._delayer, self._partition_keeper):
             part.start()
 

@@ -7,7 +7,7 @@ tasks that were offered since.
 Tasks run in the slots of a *pool* of worker processes. How they may use the slots depends on their measured duration.
 The rules mirror those of `scheduling/sender.py`:
 
-- A short task may use any slot. Several are admitted for one slot, because each is over quickly.
+- A short task may use any slot. Several are admitted for one slot: one to run, and about 25 ms of work behind it.
 - Long tasks may use at most `long_slots` slots. The rest are short-only slots.
 - An *unknown* task, whose handler has not been measured enough, is treated like a long one. However, a few of them may
   run in the short-only slots.
@@ -81,7 +81,7 @@ class Capacity:
         self._profiles: dict[HandlerKind, Profile] = {}
         self._pools: dict[Hashable, _PoolUse] = {}
         # The remaining fields are totals over the tasks that have not started.
-        self._added_loads: dict[Hashable, int] = {}  # their load, under the keys of `Snapshot.loads`
+        self._added_loads: dict[Hashable, int] = {}  # their load, by handler, by `(handler, kind)` and by `(lane,)`
         self._tokens_used: dict[str, int] = {}  # by handler: the tokens of its rate limit that they will use
         self._batched_tasks: dict[HandlerKind, int] = {}  # their number, for each batch handler
         self._pending_shared_long = 0  # long tasks in the pools that share one limit on long tasks
@@ -179,27 +179,34 @@ class Capacity:
         pool = self._pools.get(profile.pool)
         if pool is None:
             state = self._snapshot.pools.get(profile.pool, UNUSED_POOL)
-            load = self._snapshot.loads.get(profile.pool, 0)
-            pool = self._pools[profile.pool] = _PoolUse(state, state.long, state.unknown, load)
+            short_tasks_load = self._snapshot.loads.get(profile.pool, 0)
+            pool = self._pools[profile.pool] = _PoolUse(state, state.long, state.unknown, short_tasks_load)
         return pool
 
     def _long_room(self, pool: _PoolUse) -> int:
-        """Return how many more long tasks fit in the pool."""
+        """Return how many more long tasks fit in the pool.
+
+        They are limited by the pool's `long_slots`, by the long tasks of other pools, and by its own short tasks. The
+        last two limits still let a pool run one long task.
+        """
         state = pool.state
         occupied = pool.long + pool.unknown
+        has_no_long_task = pool.long == 0
         room = state.long_slots - occupied
-        # Process pools compete for the cores, so they share one limit: `long_slots` applies to all of them together.
+
+        # Process pools compete for the cores, so `long_slots` also applies to all of them together (`is_shared`).
         if state.is_shared:
             running = sum(each.long for each in self._snapshot.pools.values() if each.is_shared)
             shared_room = state.long_slots - running - self._pending_shared_long
-            # A pool that has no long task gets one even if the shared limit is reached. This does not apply while
-            # another admitted long task is waiting to start, because the extra task could take its slot.
-            minimum = int(pool.long == 0 and self._pending_shared_long == 0)
-            room = min(room, max(minimum, shared_room))
-        # Long tasks get the slots that short tasks do not use, but one long task may run even if there are none.
+            # Do not exceed the limit while an admitted long task waits to start: the extra task could take its slot.
+            shared_minimum = 1 if has_no_long_task and self._pending_shared_long == 0 else 0
+            room = min(room, max(shared_minimum, shared_room))
+
+        # Long tasks get the slots that short tasks do not use.
         short_slots = (pool.short_load + SLOT // 2) // SLOT  # rounded to the nearest slot
-        not_used_by_short = max(int(pool.long == 0), state.slots - occupied - short_slots)
-        return min(room, not_used_by_short, state.slots - occupied)
+        idle_slots = state.slots - occupied - short_slots
+        minimum = 1 if has_no_long_task else 0
+        return min(room, max(minimum, idle_slots), state.slots - occupied)
 
     def _unknown_room(self, pool: _PoolUse, handler_kind: HandlerKind) -> int:
         """Return how many more unknown tasks fit in the pool.
@@ -214,8 +221,8 @@ class Capacity:
         # in a slot that was promised to one of them.
         have_all_started = occupied == state.long + state.unknown
         if room <= 0 and have_all_started and not self._current_load(handler_kind):
-            unknown_in_long_slots = max(0, state.long_slots - pool.long)
-            running_probes = pool.unknown - unknown_in_long_slots
+            long_slots_left = max(0, state.long_slots - pool.long)  # unknown tasks have filled these
+            running_probes = pool.unknown - long_slots_left
             room = int(running_probes < state.probes)
         return min(room, state.slots - occupied)
 
@@ -223,31 +230,36 @@ class Capacity:
         """Convert the room of a batch handler from a number of `calls` to a number of tasks.
 
         A batch handler runs up to `batch_size` tasks in one call. Slots and limits count calls, not tasks.
+
+        For example, take a batch size of 10 and room for 2 calls, while a partly filled batch has 7 tasks. If that
+        batch is one of the 2 calls, there is room for 13 tasks. If `_count_calls` has already counted it, there is
+        room for 23.
         """
         size = profile.batch_size
         counted_tasks = self._batched_tasks.get(profile.handler_kind)
-        calls = min(calls, max(0, self._total_room - QUEUE_TASKS_MAX) // size)  # other handlers need some of the total
-        tasks = calls * size
+        tasks_max = max(0, self._total_room - QUEUE_TASKS_MAX)  # leave part of the total room to other handlers
+        tasks = min(calls, tasks_max // size) * size
         if counted_tasks is None:
-            # The `gathering` tasks are already waiting for their batch to fill, and take up part of the first new call.
-            tasks -= self._snapshot.gathering.get(profile.handler_kind, 0)
+            in_partial_batch = self._snapshot.gathering.get(profile.handler_kind, 0)
+            tasks -= in_partial_batch
         else:
-            # The last batch already counts as a call, so add the tasks that would fill it: 3 if it has 7 of 10.
-            tasks += -counted_tasks % size
+            missing_from_partial_batch = -counted_tasks % size
+            tasks += missing_from_partial_batch
         return max(0, min(tasks, self._total_room))
 
     def _count_calls(self, profile: Profile, tasks: int) -> int:
         """Add tasks to a batch handler's batches, and return the number of additional calls.
 
-        A partly filled batch that is waiting for more tasks is not counted as a call until tasks are added to it here.
-        Otherwise it would keep a slot from other handlers while it waits.
+        The snapshot may have a partly filled batch (`gathering`). That batch counts as a call only once this method
+        adds tasks to it. Otherwise it would keep a slot from other handlers while it waits to fill.
         """
         size = profile.batch_size
-        before = self._batched_tasks.get(profile.handler_kind, 0)
-        # The first count includes the tasks of that partly filled batch. Later counts have them in `before`.
-        existing = before or self._snapshot.gathering.get(profile.handler_kind, 0)
-        after = self._batched_tasks[profile.handler_kind] = existing + tasks
-        return math.ceil(after / size) - math.ceil(before / size)
+        counted_before = self._batched_tasks.get(profile.handler_kind, 0)
+        if not counted_before:
+            tasks += self._snapshot.gathering.get(profile.handler_kind, 0)
+        counted_after = counted_before + tasks
+        self._batched_tasks[profile.handler_kind] = counted_after
+        return math.ceil(counted_after / size) - math.ceil(counted_before / size)
 
     def _current_load(self, key: Hashable) -> int:
         """Return the load of a handler, a `(handler, kind)` or a `(lane,)`, including tasks that have not started."""

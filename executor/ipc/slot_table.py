@@ -10,8 +10,8 @@ header, so the worker sees the lease expire even while the node is suspended.
 
 There is no lock. Each cell is 8 aligned bytes and is written atomically, and the order of writes does the rest:
 
-- In a row, the start time is written before the number. A reader may see an old number with a newer start time, but
-  never overestimates a run time.
+- A row gets its new number only after its old start time was replaced or cleared. A reader may see an old number with a
+  newer start time, but never overestimates a run time.
 - To change the lease, the node clears the expiry, writes the new lease, and then writes the new expiry. A reader checks
   the lease before and after reading the expiry, so it never applies the new expiry to the old lease.
 """

@@ -38,8 +38,8 @@ SUSPECTED = "its node died repeatedly while it was in flight, so it is suspected
 class RunRules:
     """Chooses the next step for a task of the state machine in `task_life.py`. `steps` carries it out.
 
-    `steps.store_retry` and `steps.store_dead` write a retry or a dead-letter record to Kafka. A retry with `rule=None`
-    does not count toward the task's limit of attempts.
+    `steps.store_retry` and `steps.store_dead` write a retry or a dead-letter record to Kafka. `rule` names the rule of
+    the retry policy that allows the retry. With `rule=None`, the retry does not count toward the limit of attempts.
     """
 
     def __init__(self, store: TaskStore, steps: Steps) -> None:
@@ -70,11 +70,11 @@ class RunRules:
         match event.answer:
             case Answer.DONE:
                 steps.mark(task, Outcome.DONE)
-            case _ if task.session != store.session:  # the claim was lost with its session
+            case _ if task.session != store.session:  # the session has ended, so the claim is lost
                 steps.claim_again(task)
             case _ if store.is_leaving(task):  # its partition was revoked, or the node is stopping
                 steps.release(task)
-            case Answer.NOT_DONE if not store.is_leased:  # the session does not hold its lease
+            case Answer.NOT_DONE if not store.is_leased:  # the lease has lapsed, so the claim may be lost soon
                 steps.release(task)
             case Answer.NOT_DONE:
                 self._run_unless_poison(task)
@@ -104,15 +104,15 @@ class RunRules:
         The run has already stopped, so the next attempt may start as soon as it is claimed.
         """
         steps, terms = self._steps, task.record.terms
-        if task.is_claiming:  # wait for the ledger's answer
+        if task.is_claiming:  # a claim was requested mid-run, so keep the failure until the ledger answers
             task.pending = ended
-        elif not task.attempt:  # it ran without a claim
+        elif not task.attempt:  # only a claim gives the task an attempt number
             self._ended_without_claim(task, ended)
         elif ended.ending in (Ending.RETURNED, Ending.MISSING):  # the executor never started it
             steps.release(task)
         elif task.session != self._store.session:
-            # The claim was lost with its session, so reset the flags that describe it. If this process claims the task
-            # again, the lost attempt does not count as a node death.
+            # The session has ended, so the claim is lost. Forget what the ledger said about earlier attempts when it
+            # granted that claim. The next claim sets these two flags again.
             task.is_recovered = task.is_resolved = False
             if self._store.is_stopping:
                 steps.drop(task)
@@ -139,9 +139,14 @@ class RunRules:
     def _run_unless_poison(self, task: ClaimedTask) -> None:
         """Run the task, unless it may have killed the nodes that claimed it before.
 
-        After `SUSPECT_DEATHS` node deaths, the task is retried as a *suspect*. When one more death would reach its
-        limit, it runs in isolation from other suspects (`isolation.py`), and only a death during that run dead-letters
-        it. `record.deaths` counts the deaths before this Kafka record, and `task.lost_attempts` those since.
+        `record.deaths` is the number of node deaths that is stored in the task's Kafka record. `task.lost_attempts` is
+        the number of nodes that have died since then while they had claimed the task. As deaths add up:
+
+        1. Below `SUSPECT_DEATHS`, the task runs as usual.
+        2. It then becomes a *suspect*: a retry record stores `SUSPECT_DEATHS` as its count, even if more nodes died.
+        3. After each further death, another retry record raises the count by one.
+        4. One death short of `terms.deaths_max`, it runs in isolation from other suspects (`isolation.py`). If its node
+           dies even then, the task is dead-lettered.
         """
         record, steps = task.record, self._steps
         if not task.lost_attempts or task.is_being_cancelled:
@@ -166,7 +171,7 @@ class RunRules:
 
         The outcome "expired" is reserved for tasks that never ran.
         """
-        if task.record.failed_attempt or task.is_recovered:
+        if task.record.failed_attempt or task.is_recovered:  # an earlier attempt failed, or left no outcome
             self._steps.store_dead(task, f"attempt {task.attempt} expired: {error}")
         else:
             self._steps.mark(task, Outcome.EXPIRED)
