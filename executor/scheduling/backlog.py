@@ -3,20 +3,20 @@
 There is one queue for each handler and *kind*, an optional name for a subset of the handler's tasks. Each queue belongs
 to a *pool* of equivalent worker processes (runners), and to one of that pool's four *lanes*: CPU-bound or I/O-bound,
 and short or long. `Labels` chooses the pool and the lane from measured run times. When its choice changes, the whole
-queue moves.
+queue moves. A queue is *unknown* while too few runs have been measured to tell whether its tasks are short or long.
 
 A task passes through the backlog in four steps:
 
 1. `offer` adds it to its queue.
 2. When a worker slot is free, `next_startable` picks the next queue of a lane. A queue that is held back by a pause, a
    concurrency limit or a rate limit is *blocked*: it is set aside, and costs nothing until it is unblocked.
-3. The scheduler sends some of that queue's tasks to the slot as one `Batch`, and calls `batch_sent`.
+3. The scheduler sends some of that queue's tasks to the slot in one message, a `Batch`, and calls `batch_sent`.
 4. `tasks_ended` records that the task has ended, and unblocks the queues that may start tasks again.
 
 Two cases get special treatment:
 
-- Any handler's tasks are sent in a `Batch`, but a *batch handler* also processes many tasks in a single call. Its queue
-  is blocked while it is gathering enough tasks to fill a call.
+- A *batch handler* is a function that takes many tasks in a single call. (It is unrelated to `Batch`, which every
+  handler uses.) Its queue is blocked while it is *gathering*: waiting for enough tasks to fill a call.
 - Tasks that may have crashed a worker go to a second queue of their handler and kind, which has `alone` set. They run
   in a process of their own or, for a batch handler, in smaller calls.
 """
@@ -51,17 +51,14 @@ _handler_kind_and_level = itemgetter(*(Task._fields.index(name) for name in ("ha
 class Backlog:
     """The executor's queues.
 
-    A queue is *unknown* while too few of its runs have been measured to tell whether its tasks are short or long.
-
     Attributes:
         usage_by_handler: The limits and running tasks of each handler that has a queue.
         rates: Task starts per second by handler: the lower of the operator's and the declared rate limit.
         lane_running: The number of running tasks in each lane. A `Batch` counts as one task if its runner runs only one
             task at a time (`Form.PROCESS`).
         lane_means: The mean run time of the tasks that recently arrived in each lane.
-        loads: How many worker slots the sent tasks occupy, for admission control. A short task can occupy a fraction
-            of a slot, so the values are scaled integers in which `SLOT` is one whole slot. There is a total for each
-            handler name, each `(handler, kind)` and each `(lane,)`. Each pool has a total of its short tasks only.
+        loads: How many worker slots the sent tasks occupy, for admission control. `SLOT` stands for one slot, and a
+            short task occupies a fraction of that. See `update_loads` for the keys.
         needs_runners: Set when an unused pool receives a queue, so that the scheduler starts the pool's runners.
         unproven: Handlers whose newly deployed version may still be rolled back. They are treated as unknown, so only
             a few tasks run at a time.
@@ -137,13 +134,13 @@ class Backlog:
         return self._non_empty
 
     def trim(self, queue: HandlerQueue, keep: int, now: float) -> list[Task]:
-        """Remove and return all but the first `keep` tasks.
+        """Shorten a queue that has more tasks than can start soon. Remove and return all but the first `keep`.
 
-        Tasks from `Executor.submit`, which have a negative `seq`, stay because no other executor can run them.
+        Tasks from `Executor.submit` stay, because no other executor can run them. They have a negative `seq`.
         """
         position = count()
-        # A batch handler's queue has already waited for a full call. If it had to wait again after each trim, other
-        # handlers would take the free slot in the meantime.
+        # A batch handler's queue may now be too short to fill a call, but it has already had its turn at gathering. If
+        # it gathered again after each trim, other handlers would take the free slot in the meantime.
         queue.skips_gathering = queue.batching is not None
         return self._lane(queue).withdraw(queue, lambda task: next(position) >= keep and task.seq >= 0, now)
 
@@ -173,8 +170,8 @@ class Backlog:
             lane: The lane to search.
             now: The current time.
             unknown: Search the unknown queues instead of the known ones.
-            probe: Skip queues that have running tasks. An unknown task may turn out to be long, so the caller sets this
-                when the task is to run in a slot that is reserved for short tasks.
+            probe: Skip queues that have running tasks. The caller sets this to try an unknown task in a slot that is
+                reserved for short tasks. The task may turn out to be long, so each queue may try only one at a time.
         """
         while True:
             entry = lane.best(unknown=unknown, is_eligible=self._has_nothing_running if probe else None)
@@ -233,7 +230,7 @@ class Backlog:
             self.unblock_queues(usage, now)
 
     def update_loads(self, pool: Pool, batch: Batch) -> None:
-        """Recompute a batch's share of `loads`.
+        """Recompute a batch's share of the totals in `loads`: by handler, by handler and kind, by lane, and by pool.
 
         Call this when the batch is sent, when it turns out to be long, when some of its tasks end, and when it lends or
         takes back its slot. A batch lends its slot (`is_lent`) while its task is waiting for other tasks.
@@ -244,7 +241,7 @@ class Backlog:
         # whole slot until its last task ends.
         shares_slot = is_short and not batch.is_call
         load = unfinished_tasks * batch.task_load if shares_slot else min(unfinished_tasks, 1) * SLOT
-        pool_load = load if is_short else 0
+        pool_load = load if is_short else 0  # a pool's total counts only short tasks
         # The batch remembers what it last added to the totals, so only the difference is applied.
         change = load - batch.load
         queue, loads = batch.queue, self.loads
@@ -370,7 +367,7 @@ class Backlog:
     def forget_idle(self, now: float) -> None:
         """Drop queues that have been idle for `QUEUE_IDLE_S`, and the `HandlerUse` of handlers without queues."""
         for key, queue in list(self._queues.items()):
-            # Keep a queue that has `skips_gathering` set, because a new queue would start gathering again.
+            # Keep a queue on which `trim` has set `skips_gathering`, because a new queue would gather again.
             if queue.queued == 0 and now - queue.last_used_at_s > QUEUE_IDLE_S and not queue.skips_gathering:
                 usage = self.usage_by_handler[queue.handler]
                 # Keep a handler whose token bucket is empty. It would come back with a full bucket, and so exceed its
@@ -383,7 +380,7 @@ class Backlog:
                         del self.usage_by_handler[queue.handler]
         pools_with_queues = set(self._pool_of.values())
         for pool in self.pools.values():
-            # A warm pool starts its runners before any task arrives, so it keeps them even without queues.
+            # A pool without queues loses its full size (`is_used`), unless it is kept warm for tasks yet to arrive.
             pool.is_used = pool in pools_with_queues or (pool.is_warm and pool.is_wanted)
 
     def _queue(self, handler: str, kind: str, *, alone: bool, now: float) -> HandlerQueue:
@@ -449,6 +446,7 @@ class Backlog:
 def _should_stay(current: Pool, target: Pool) -> bool:
     """Return whether a queue should stay in its `current` pool because `target` has no ready runner yet.
 
-    That runner's imports may take seconds. `Backlog.relabel_all` moves the queue once it is ready.
+    A new runner's imports may take seconds, and `Backlog.relabel_all` moves the queue once the runner is ready. A queue
+    stays only if both pools load the handler's code from the same `source`.
     """
     return current.source is target.source and any(current.ready()) and not any(target.ready())

@@ -12,7 +12,8 @@ The other steps deal with failures and interruptions. Steps do no I/O, but add i
 the task waiting for exactly one event, or removes it. `run_rules.py` and `task_life.py` choose the next step.
 
 One task can have several Kafka records, because each retry is a new record and Kafka may deliver a record twice. Only
-one is handled at a time, and the others wait in `task.duplicates`.
+one is handled at a time, and the others wait in `task.duplicates`. A record leaves in one of two ways: it is
+*completed*, so that its offset may be committed, or it is *given back* to its queue, to be dispatched again.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from quorate.cluster.engine.life.task_store import TaskStore
 from quorate.consensus import Outcome
 from quorate.executor import Task
 
-_new = tuple.__new__  # five times as fast as `Task._replace`
+_new = tuple.__new__  # builds a `Task` five times as fast as `Task._replace` does
 
 
 class Steps:
@@ -64,11 +65,15 @@ class Steps:
             self.claim(task)
 
     def release(self, task: ClaimedTask) -> None:
-        """Give up the claim, normally by releasing it. Call this only if the current attempt has not started."""
+        """Give up the claim, so that the task can be claimed again. The current attempt must not have started.
+
+        There is one special case. Suppose that node A died while it held the task, and this node has taken it over
+        (`is_recovered`). After a plain release, the ledger would report the next claim as a takeover too, so the task
+        would be blamed for two node deaths instead of one. The attempt therefore ends with a retry record, which carries
+        the count of deaths and does not count toward the retry limit.
+        """
+        # The claim is still held if it was granted to the current *session*, this node's membership in the ledger.
         if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:
-            # This node took the task over from a dead node, and still holds the claim. After a release, the ledger
-            # would report the next claim as a takeover too, and the task would be blamed for a second death. So end
-            # this attempt with a retry instead, one that does not count toward the retry limit.
             deaths = min(SUSPECT_DEATHS, task.record.deaths + task.lost_attempts)
             self.store_retry(
                 task, 0.0, "its node died, and the node that recovered it could not start it", rule=None, deaths=deaths
@@ -83,9 +88,9 @@ class Steps:
         self.out.fails.append((task.key, task.attempt))
 
     def mark(self, task: ClaimedTask, outcome: str) -> None:
-        """Record the task's final outcome in the ledger. A task without a claim has attempt number 0."""
+        """Record the task's final outcome in the ledger."""
         task.state, task.outcome = State.MARKING, outcome
-        if task.attempt:
+        if task.attempt:  # 0 if the task has no claim
             self.out.claimed_marks.setdefault(outcome, []).append((task.key, task.attempt))
         else:
             self.out.unclaimed_marks.setdefault(outcome, []).append(task.key)
@@ -98,7 +103,10 @@ class Steps:
     # -- executor steps
 
     def run(self, task: ClaimedTask) -> None:
-        """Start the run, or mark the task if it is being cancelled. If `check` is needed, it must come first."""
+        """Pass the task to the executor, or mark it as cancelled if a cancellation is pending.
+
+        The caller must already have decided that the task may run: this step does not call `check`.
+        """
         if task.is_being_cancelled:
             self.mark(task, Outcome.CANCELLED)
             return
@@ -124,8 +132,8 @@ class Steps:
     def check(self, task: ClaimedTask) -> None:
         """Run the handler's *check*, a function that reports whether an earlier attempt took effect.
 
-        An operator can retry a dead-lettered task under a new key. If no attempt can have run under the new key yet,
-        the check is given the original key, `record.retry_of`.
+        The check is given the key under which that attempt ran. For example, an operator retries the dead-lettered
+        task 7 as task 9. Until an attempt of task 9 may have run, the check asks about key 7 (`record.retry_of`).
         """
         task.state = State.CHECKING
         run = _executor_task(task, lease=0, expires_ms=0)
@@ -213,7 +221,7 @@ class Steps:
         self.out.unbatched.append(GiveBack(origin=record.origin, offsets=[record.offset]))
 
     def drop(self, task: ClaimedTask) -> None:
-        """Give the record back, and forget the task. It must have no step in progress, and no claim to end."""
+        """Forget the task and give its record back. The task must have no step in progress, and no claim to end."""
         self.give_back(task.record)
         self._store.remove(task)
         if self._store.is_stopping:
@@ -223,7 +231,7 @@ class Steps:
             self._claim_next_duplicate(task.duplicates)
 
     def requeue(self, task: ClaimedTask) -> None:
-        """Drop a task that holds no claim. If it is being cancelled, claim it instead, so that it can be marked."""
+        """Like `drop`, except that a task that is being cancelled is claimed, so that it can be marked as cancelled."""
         if task.is_being_cancelled:
             self.claim_again(task)
         else:

@@ -9,8 +9,8 @@ starts this node's tasks. The tier's offset cannot be committed past the task un
 
 - The sink reports that the task is complete.
 - The sink gives the task back, and its record moves to the task topic.
-- The task runs too long, and this thread revokes the offer. The sink then claims the task through Raft, so that no
-  other node starts it, and its record moves to the task topic.
+- The task runs too long, and this thread *revokes* the offer. The task keeps running, and the sink claims it through
+  Raft. Its record then moves to the task topic, and the claim keeps other nodes from starting the task a second time.
 
 Partitions are assigned through Raft, and not by Kafka's consumer groups. A *grant* for number N gives this node
 partition N of every tier. When a grant is marked as leaving, the thread hands these partitions to the next owner:
@@ -72,7 +72,7 @@ HANDOVER_COMMIT_TIMEOUT_S = 1.0  # a handover then continues without the commit,
 DELETE_EVERY_S = 30.0
 SLOW_CHECK_EVERY_S = 1.0  # how often to look for offered tasks that run too long
 OFFERED_MAX = 10_000  # further due tasks go to the task topic
-SHORT_LANES = ("cpu-short", "io-short")  # a long task would hold back the committed offset of its tier
+SHORT_LANES = ("cpu-short", "io-short")  # a long task would delay the commits of its tier's partition
 ABOVE_ALL_OFFSETS = 2**63
 
 log = logging.getLogger(__name__)
@@ -144,14 +144,16 @@ class Delayer:
             on_answer=lambda: None,  # `_step` polls for the answers
             is_wanted=lambda move, index: self._delay_flow.is_wanted(move.records[index]),
         )
-        # Other threads queue the sink's reports here, and this thread runs them. The number of offers bounds its size.
+        # `complete` and `give_back` queue their work here for this thread. The number of offers bounds the queue.
         self._callbacks: deque[Callable[[], None]] = deque()
         # By partition number. `assign` sets the new grants, and this thread then applies them.
         self._new_grants: Mapping[int, Grant] = {}
         self._grants: Mapping[int, Grant] = {}
         self._handover_deadlines: dict[int, float] = {}  # the deadline of each handover, by partition number
         self._released: set[tuple[int, int]] = set()  # partition number and epoch of each finished handover
-        self._partitions: dict[PartitionId, TierPartition] = {}  # the current assignment of each owned partition
+        # The current *assignment* of each owned partition: a numbered period of ownership. Offsets from an earlier
+        # period are not committed.
+        self._partitions: dict[PartitionId, TierPartition] = {}
         self._assignment_count = 0
         self._pending_commit: _PendingCommit | None = None
         self._to_delete: dict[PartitionId, int] = {}  # committed offsets, below which Kafka may delete the records
@@ -223,8 +225,8 @@ class Delayer:
                 self._handover_deadlines[number] = time.monotonic() + HANDOVER_COMMIT_TIMEOUT_S
                 self._delay_flow.leave(number)
         for topic, number in gained:
-            # `is_clean` says whether the previous owner handed the partition over gracefully.
             assigned = self._new_assignment((topic, number))
+            # `is_clean` says whether the previous owner handed the partition over gracefully.
             self._delay_flow.assigned(
                 assigned, self._tier_delays[topic], self._now_ms(), is_clean=grants[number].is_clean
             )
@@ -250,11 +252,13 @@ class Delayer:
 
     def _step(self) -> None:
         """Wait for a record or the next due time, pass on the due tasks, and then do the periodic work."""
-        next_ms, now = self._delay_flow.next_ms(), time.monotonic()
+        next_due_ms = self._delay_flow.next_ms()
+        now = time.monotonic()
         wait_s = FAST_POLL_S if self._handover_deadlines or now < self._fast_poll_until else POLL_S
-        if next_ms is not None:
-            wait_s = min(wait_s, max(next_ms / 1000 - self._wall_s(), self._next_tick - now, 0.0))
-        first = self._consumer.poll(wait_s)
+        if next_due_ms is not None:
+            until_due_s = next_due_ms / 1000 - self._wall_s()
+            wait_s = min(wait_s, max(until_due_s, self._next_tick - now, 0.0))
+        first_message = self._consumer.poll(wait_s)
         if jumped_s := self._clock.jumped_s(self._wall_s(), time.monotonic()):
             log.warning("clock_jumped by_s=%.3f: delayed tasks now follow the new system time", jumped_s)
         # Pass on the due tasks before reading the new records, which may take long. If the grants have changed, skip
@@ -263,14 +267,18 @@ class Delayer:
         if may_tick and (instructions := self._delay_flow.tick(self._now_ms())):
             self._next_tick = time.monotonic() + TICK_INTERVAL_S
             self._execute(instructions)
-        if first is not None:
-            self._read_messages(self._consumer.records(first))
+        if first_message is not None:
+            self._read_messages(self._consumer.records(first_message))
         while self._callbacks:
             self._callbacks.popleft()()
         now = time.monotonic()
         for move, indexes in self._moves.stored(now):
             self._delay_flow.moves_acked([move.records[index] for index in indexes])
         self._moves.send_again(now)
+        self._do_periodic_work(now)
+
+    def _do_periodic_work(self, now: float) -> None:
+        """Revoke slow offers, commit, and delete records, each at its interval. A handover speeds up the first two."""
         if self._handover_deadlines or now >= self._next_slow_check:
             self._next_slow_check = now + SLOW_CHECK_EVERY_S
             self._revoke_slow_runs(now)
@@ -344,8 +352,8 @@ class Delayer:
     def _revoke_slow_runs(self, now: float) -> None:
         """Revoke the offers of tasks that run too long or whose partition is being handed over.
 
-        The sink claims such a task some time later, so every call also looks at the offers that were revoked earlier.
-        A task that has finished in the meantime is complete, and one that has been claimed moves to the task topic.
+        The sink needs some time to claim a revoked task, so every call also looks at the offers revoked earlier. If
+        the task has finished, its offset may be committed. If it has been claimed, its record moves to the task topic.
         """
         newly_revoked = self._offered.give_up(now, leaving=self._handover_deadlines)
         for origin in newly_revoked:
@@ -375,11 +383,11 @@ class Delayer:
 
     def _finish_handovers(self, now: float) -> None:
         """Release each leaving grant that has no offered task left, once its commit is confirmed or overdue."""
-        running = self._offered.numbers()  # the partition numbers that still have offered tasks
+        numbers_with_offers = self._offered.numbers()
         uncommitted = {assigned.partition for assigned, _ in self._delay_flow.to_commit()}
         uncommitted |= self._consumer.unconfirmed()
         for number, deadline in list(self._handover_deadlines.items()):
-            if number in running:
+            if number in numbers_with_offers:
                 continue
             is_overdue = now >= deadline
             if is_overdue or not (self._delay_flow.is_moving(number) or number in uncommitted):
@@ -393,7 +401,7 @@ class Delayer:
     def _queue_of(self, delayed: Delayed) -> QueueId:
         """Return the queue that a task joins when it is due."""
         envelope = decode_envelope(delayed.value)
-        priority = delayed.queue
+        priority = delayed.queue  # despite its name, this field holds only the priority
         return queue_of(envelope, priority, self._lane_for(envelope.handler, envelope.kind))
 
     def _offer_capacity(self, queue: QueueId, wanted: int) -> int:

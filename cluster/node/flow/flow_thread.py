@@ -59,7 +59,8 @@ IDLE_TICK_S = 0.25  # the longest sleep otherwise
 DRAIN_POLL_S = 0.02
 WAITERS_EXPECTED_S = 30.0  # how long `has_waiters` stays true after `note_waiter`
 HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
-# The counters of `TaskQueues`, which are reported even while they are 0. "Parked" tasks are those that wait for long.
+# The counters of `TaskQueues`, listed here so that they are reported even while they are 0. A record is "parked"
+# while it is held outside its queue, because its task is running elsewhere or awaits an operator's decision.
 COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
@@ -87,8 +88,8 @@ class FlowThread:
     """The `flow` thread. Any thread may use the public attributes and methods.
 
     Attributes:
-        is_drained: Set this to start no more tasks here. Queued tasks are still lent to other nodes. The method `drain`
-            is unrelated, and does not set it.
+        is_drained: Set from outside while an operator has drained this node. No more tasks then start here, but queued
+            tasks are still lent to other nodes.
         waiting: How many tasks this node could start if it had the capacity, by handler and kind (a named subset of a
             handler's tasks). This decides the size of its worker pools, and its share of each cluster-wide limit.
         tenants_changed: Set when this node's shares of per-tenant limits should be updated with `allot_tenants`.
@@ -110,7 +111,7 @@ class FlowThread:
         first_loan = secrets.randbits(60)  # requests to borrow tasks are numbered from here, uniquely per process
         self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=first_loan)
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
-        # Carries out `Copy` instructions: it appends records to the task topic, and retries until Kafka has them.
+        # Writes the records of `Copy` instructions to the task topic, and retries until Kafka has them.
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
         # These methods of `TasksInFlight` are exposed here for other threads.
         self.retried = tasks.retried  # returns the number of retries by handler
@@ -119,7 +120,7 @@ class FlowThread:
         self.is_running = tasks.is_task_running
         self.envelope = tasks.envelope  # returns the decoded record of a task in flight
         self.origin = tasks.origin  # returns the queue and partition of a task in flight
-        self.lose_ledger = tasks.life.lose_ledger  # records which keys were issued by an earlier ledger that was lost
+        self.lose_ledger = tasks.life.lose_ledger  # notes that the task IDs below a limit came from a lost ledger
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self.tenants_changed = threading.Event()
@@ -140,15 +141,16 @@ class FlowThread:
 
     @property
     def summary(self) -> IndexSummary:
+        """The counts and memory use of the unfinished tasks in this node's partitions."""
         return self._queues.summary
 
     @property
     def has_waiters(self) -> bool:
-        """Whether a caller has recently waited on this node for a task to finish."""
+        """Whether `note_waiter` was called recently."""
         return time.monotonic() < self._waiters_expected_until
 
     def note_waiter(self) -> None:
-        """Note that a caller is waiting for a task, so that marks are sent without delay for a while."""
+        """Note that a caller is waiting for a task to finish. For a while, marks are then sent without delay."""
         self._waiters_expected_until = time.monotonic() + WAITERS_EXPECTED_S
 
     def offer_due(self, records: RawRecords) -> None:
@@ -233,10 +235,7 @@ class FlowThread:
         return is_active and not self._tasks.life.is_isolating
 
     def _handle_item(self, item: Item, now: float, wall_ms: int) -> None:
-        """Pass one inbox item to the queues or to the tasks in flight.
-
-        Tasks with and without a claim have separate state machines. `tasks.router` passes an outcome to the right one.
-        """
+        """Pass one inbox item to the queues or to the tasks in flight."""
         tasks, queues = self._tasks, self._queues
         match item:
             case DoneKeys(keys=keys, run_s=run_s):  # tasks that returned None
@@ -262,7 +261,7 @@ class FlowThread:
 
         A task is charged its handler's mean run time when it starts, so only the difference is charged here.
         """
-        if not self._has_tenants:
+        if not self._has_tenants:  # no task with a tenant has started here yet
             return
         capacity = self._context.executor.capacity()
         for key, run_s in run_times:
@@ -280,8 +279,7 @@ class FlowThread:
     def _execute(self, instructions: Sequence[Instruction], now: float) -> None:
         """Carry out the instructions of `TaskQueues`.
 
-        `tasks.classifier` turns records into events for the state machines of `TasksInFlight`, and decides which tasks
-        need a claim before they run.
+        Records pass through `tasks.classifier`, which decides whether each task needs a claim before it runs.
         """
         tasks = self._tasks
         for instruction in instructions:
@@ -309,6 +307,7 @@ class FlowThread:
                 case Discard(records=records, outcome=outcome):  # tasks that end without running
                     tasks.deliver(tasks.classifier.discard(records, outcome), now)
                 case Copy(keys=keys, values=values, partition=partition):
+                    # Rewrite queued records at the end of the topic, for example so that Kafka can delete old ones.
                     topic = tasks_topic(self._context.settings.prefix)
                     self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
                 case Revoke(assignment_id=assignment_id):  # a partition or a batch of lent tasks is leaving this node

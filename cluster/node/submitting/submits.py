@@ -2,8 +2,8 @@
 
 `submit` takes these steps:
 
-1. Validate the tasks, and refuse them if the backlog is too large. Similar tasks share this work and its result, a
-   `_Route`. A refusal is not raised: it is a `Submitted` result with an error.
+1. Validate each task, refuse it if the backlog is too large, and choose its topic and queue (its `_Route`). This is
+   done once for all tasks with the same handler and options. A refusal is returned as a `Submitted` with an error.
 2. Give each task a key, unless the client has reserved one. Keys come from the *ledger*, the state that Raft
    replicates.
 3. Encode the record: a *header* that names the task's queue, followed by an *envelope* with the task itself.
@@ -100,7 +100,8 @@ class Submits:
         rules: Returns the operators' current rules, such as renames.
         writes_task_log: Returns whether the cluster has switched from the topics of older versions to the task topic.
         may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
-        absent: Returns the handlers that this node's remote workers had before its restart. Their tasks are accepted.
+        absent: Returns the handlers of remote workers that have not reconnected since this node restarted. Tasks for
+            these handlers are still accepted.
     """
 
     def __init__(
@@ -130,7 +131,8 @@ class Submits:
         self._writes_task_log = writes_task_log
         self._lock = threading.Lock()
         self._admission = Admission()  # refuses tasks while the backlog is too large
-        # Submits whose `unique` value was new ("bound") or a duplicate ("met"), or whose record was stored again.
+        # Submits with a `unique` value: "bound" counts new values, and "met" duplicates. "stored_again" counts the
+        # duplicates that were written to Kafka anyway, because the first submit's write had not been confirmed.
         self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
         self._stored_counts: Counter[str] = Counter()
 
@@ -157,8 +159,8 @@ class Submits:
         tasks = self._renamed(tasks)
         routes = self._routes(tasks)
         is_behind = self._is_replica_behind(tasks, timeout_s)
-        # One entry per task: its refusal, or None until it has a result.
-        answers = [self._refusal(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
+        # One answer per task. Refused tasks have theirs already, and the others have None for now.
+        answers = [self._refuse_task(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
         new_keys = iter(self.issue_keys(keys_needed, max(0.0, deadline - time.monotonic())))
         now_ms = time.time() * 1000
@@ -261,10 +263,10 @@ class Submits:
         guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
 
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
-        """Validate and encode a task without storing it. Return its topic and record, or the refusal."""
+        """Validate and encode a schedule's task without storing it. Return its topic and record, or the refusal."""
         [task] = self._renamed([task])
         [route] = self._routes([task])
-        refusal = self._refusal(task, route, self._is_replica_behind([task], BARRIER_S))
+        refusal = self._refuse_task(task, route, self._is_replica_behind([task], BARRIER_S))
         if refusal is not None:
             return refusal
         assert isinstance(route, _Route), "else it was refused"
@@ -297,9 +299,8 @@ class Submits:
         header = route.header
         is_upgrading = not header
         is_delayed = due_ms is not None
-        # The tenant normally goes in the header. It goes in the envelope in the two cases that have no header:
-        # - during an upgrade, but only if the handler has a per-tenant limit;
-        # - otherwise, if the task is delayed.
+        # The tenant normally goes in the header. A delayed record has no header, so its tenant goes in the envelope.
+        # During an upgrade no record has a header, and the tenant is stored only if the handler has a per-tenant limit.
         tenant_in_envelope = (task.handler in self._rules().tenants) if is_upgrading else is_delayed
         value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=tenant_in_envelope)
         if due_ms is None:
@@ -370,7 +371,7 @@ class Submits:
         """Return the route for `count` similar tasks, or a refusal if they are invalid or the backlog is too large.
 
         `call` has the number of their positional arguments and the names of their keyword arguments. `unsure` lists
-        the keywords that look like misspelled options. These are refused unless the handler has such parameters.
+        the keywords that look like misspelled options. The tasks are refused unless the handler has such parameters.
         """
         refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
         if refused is not None:
@@ -424,7 +425,7 @@ class Submits:
         reason = call_refusal(handler, versions, call, unsure)
         return None if reason is None else Submitted(key=0, error=reason, code="invalid")
 
-    def _refusal(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:
+    def _refuse_task(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:
         """Return why this task is refused, because of its route, its options or its key, or None."""
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
