@@ -5,6 +5,9 @@ Different tasks need different runners, so each *source* of handler code, such a
 one task per process, `THREADS` runs many in threads, and `LOOP` runs many in an event loop. A source of remote workers
 has only one pool.
 
+A runner has one or more *slots*, each of which runs one task or batch at a time. Tasks wait for a slot in their
+handler's queue.
+
 The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
 
 - Updates each pool's *reserve*: the worker slots that long tasks may not use, so that short tasks need not wait.
@@ -110,7 +113,8 @@ class Upkeep:
                     pool.inherit(previous)
             self.pools[source, form] = pool
             if form is Form.PROCESS:
-                pool.long_limit_pools = self._process_pools  # the same list, so the pool also sees later ones
+                # These pools share one limit on long tasks. They also share this list, so each sees later additions.
+                pool.long_limit_pools = self._process_pools
                 self._process_pools.append(pool)
             else:
                 self._sizings[pool] = Sizing(pool, cores=self._cores)
@@ -161,18 +165,17 @@ class Upkeep:
         limiter = self._limiters.get(queue)
         if limiter is None:
             limiter = self._limiters[queue] = Limiter()
-        why = None
+        why = None  # the limiter's description of a change, such as "16 -> 32: reason"
         if samples:
             sizing.measured(samples, count)
-            wall_s = sum(sample.wall_s for sample in samples) * count / len(samples)
-            # These runs have already ended, so add them back to get the concurrency at which they ran.
-            why = limiter.add(wall_s, count, queue.running + count, now)
+            total_wall_s = sum(sample.wall_s for sample in samples) * count / len(samples)
+            concurrency = queue.running + count  # `queue.running` no longer includes these runs
+            why = limiter.add(total_wall_s, count, concurrency, now)
         if timed_out:
             why = limiter.timed_out()
         changed = queue.limit != limiter.limit
         queue.limit = limiter.limit
         if why is not None:
-            # `why` has the form "16 -> 32: reason".
             self._log.note(now, f"limit of {queue.handler}", f"concurrency {why.split(':')[0]}", why)
         return changed
 
@@ -206,8 +209,9 @@ class Upkeep:
         if declared is None or declared.recycle_after is None:
             return
         done = runner.done[handler] = runner.done.get(handler, 0) + tasks
-        spread = 1 + JITTER * (2 * (runner.number * GOLDEN_RATIO % 1) - 1)  # between 0.9 and 1.1
-        if done >= max(1, int(declared.recycle_after * spread)):
+        fraction = runner.number * GOLDEN_RATIO % 1  # between 0 and 1, and different for each runner
+        jitter_factor = 1 + JITTER * (2 * fraction - 1)  # between 0.9 and 1.1
+        if done >= max(1, int(declared.recycle_after * jitter_factor)):
             self._staffing.drain(runner, f"it has run {done} tasks of {handler!r}, which sets recycle_after", now)
 
     def retire(self, runner: RunnerLoad, why: str, now: float) -> None:
@@ -244,7 +248,10 @@ class Upkeep:
     # Periodic work.
 
     def activate_needed_pools(self) -> None:
-        """Bring the pool of each loaded handler to full size before tasks arrive, if the pool `is_warm`."""
+        """Bring each handler's pool to full size before tasks arrive, if the pool is *warm* (see `add`).
+
+        This does nothing unless the number of handlers has changed.
+        """
         if len(self._handlers) != self._handler_count:
             self._handler_count = len(self._handlers)
             for name, handler in list(self._handlers.items()):
@@ -254,15 +261,18 @@ class Upkeep:
                     pool.is_used = True  # run at full size
 
     def tick(self, now: float) -> None:
-        """Update reserves and sizes, drain surplus runners and kill stuck starts. Called every half second."""
+        """Update reserves and pool sizes, drain surplus runners, and kill runners that take too long to start.
+
+        The scheduler calls this every half second.
+        """
         self.activate_needed_pools()
         for pool in self.pools.values():
             # `pool.arrivals` measures, over successive time windows, how fast short and long work arrives.
             has_window_ended = pool.arrivals.update_rates(now)
             if has_window_ended:
                 self._reserve(pool, now)
-                # Tasks that have not been passed to the executor yet (`pool.outside`) are demand too. Count them as
-                # arrivals of the new window, up to `BUFFER_S` of work per slot, so that they affect the next reserve.
+                # The next reserve must also allow for tasks that still wait outside the executor, so count them as
+                # arrivals of the new window. Each lane (short or long, CPU or I/O) adds at most `BUFFER_S` per slot.
                 for lane, backlog in pool.outside.items():
                     pool.arrivals.add(min(backlog.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
             sizing = self._sizings.get(pool)
@@ -315,5 +325,7 @@ class Upkeep:
 
     def _update_label_slots(self) -> None:
         """Pass the slot counts to `Labels`, which uses them to choose the run time from which a task counts as long."""
-        self._labels.resize(Resource.CPU, max((pool.slots for pool in self._process_pools), default=1))
-        self._labels.resize(Resource.IO, sum(pool.slots for pool in self._sizings if pool.is_used))
+        cpu_slots = max((pool.slots for pool in self._process_pools), default=1)
+        self._labels.resize(Resource.CPU, cpu_slots)
+        active_io_pools = (pool for pool in self._sizings if pool.is_used)
+        self._labels.resize(Resource.IO, sum(pool.slots for pool in active_io_pools))

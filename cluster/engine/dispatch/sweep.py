@@ -43,7 +43,9 @@ from quorate.cluster.values.log.log_events import Fetched
 from quorate.cluster.values.log.records import RawRecords
 from quorate.consensus import Claim, ClaimState, Outcome
 
-STALE_MS = 1000  # a subqueue whose oldest task is younger than this is not swept, unless it is paused or renamed
+_LONG_WAIT_MS = 1000  # a subqueue whose oldest task is younger than this is not swept, unless it is paused or renamed
+_SWEEP_INTERVAL_S = 1.0  # the shortest interval between the periodic sweeps of one subqueue
+_CANCEL_LAG_S = 2.0  # the time allowed for a requested cancellation to reach the ledger
 SWEEP_INTERVAL_S_PER_TASK = 0.001  # a longer subqueue is searched less often for cancelled and expired tasks
 RANGE_OFFSETS_MAX = 2000
 # Thresholds for copying forward, as (bytes, seconds). For example, the first is reached when Kafka keeps over 16 MiB of
@@ -88,8 +90,8 @@ class Sweep:
         self._rules = OperatorRules()
         self._cancellations = 0  # the node's count of cancellations at the last `plan`
         self._cancelled_at = float("-inf")  # when that count last changed
-        # By assignment: a past `Partition.position` (the offset up to which the node had read), and when it was noted.
-        # A task below that offset that is still unfinished has been waiting at least since then.
+        # By assignment, a past read position and its time, which show how long tasks have waited. For example,
+        # (500, 12.0) means that any unfinished task below offset 500 has been waiting since time 12.0 or earlier.
         self._earlier_positions: dict[int, tuple[int, float]] = {}
         self.copies_in_flight = 0
         self.copied_busy: set[int] = set()
@@ -204,30 +206,34 @@ class Sweep:
         return partition.position
 
     def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
-        """Return whether to sweep a subqueue now. This resets `swept_below` if all its tasks must be seen again."""
+        """Return whether to sweep a subqueue now.
+
+        A sweep skips the offsets below `subqueue.swept_below`, which earlier sweeps have examined. This method resets
+        that offset to 0 if all tasks must be examined again.
+        """
         queue = subqueue.origin.queue
-        ordered, ordered_since_ms = self._ordering.waiting_in(subqueue.origin)  # those that wait for a predecessor
-        if not (waiting := subqueue.waiting + ordered):
+        awaiting_predecessor, awaiting_since_ms = self._ordering.waiting_in(subqueue.origin)
+        waiting = subqueue.waiting + awaiting_predecessor
+        if not waiting:
             return False
         since_last_sweep_s = now - subqueue.swept_s
 
         # All tasks of a renamed handler must be rewritten, however young they are.
         if self._node.rename(queue) is not None:
             subqueue.swept_below = 0
-            return since_last_sweep_s >= STALE_MS / 1000
+            return since_last_sweep_s >= _SWEEP_INTERVAL_S
 
-        waited_ms = wall_ms - (ordered_since_ms or subqueue.since_ms)
-        if waited_ms < STALE_MS and not self._node.is_paused(queue):
+        waited_ms = wall_ms - (awaiting_since_ms or subqueue.since_ms)
+        if waited_ms < _LONG_WAIT_MS and not self._node.is_paused(queue):
             return False
 
-        # Examine all tasks again, at intervals, if some may have ended while they waited: by expiry, by cancellation,
-        # or on the partition's previous owner. If that owner died (`suspects > 0`), it may have finished tasks that
-        # were in the log when this node took over (those below `partition.end`).
-        is_inherited = subqueue.suspects > 0 and subqueue.swept_below < partition.end
-        # A cancellation reaches the ledger some time after its request, so a sweep soon after it may have missed it.
-        may_be_cancelled = subqueue.swept_s < self._cancelled_at + 2 * STALE_MS / 1000
-        may_have_ended = queue.expires or is_inherited or may_be_cancelled
-        if may_have_ended and since_last_sweep_s >= STALE_MS / 1000 + SWEEP_INTERVAL_S_PER_TASK * waiting:
+        # Examine all tasks again, at intervals, if some may have expired, been cancelled, or been finished by a
+        # previous owner of the partition that died. `partition.end` is where the log ended when this node took over.
+        previous_owner_died = subqueue.suspects > 0
+        may_be_finished = previous_owner_died and subqueue.swept_below < partition.end
+        may_be_cancelled = subqueue.swept_s < self._cancelled_at + _CANCEL_LAG_S
+        may_have_ended = queue.expires or may_be_finished or may_be_cancelled
+        if may_have_ended and since_last_sweep_s >= _SWEEP_INTERVAL_S + SWEEP_INTERVAL_S_PER_TASK * waiting:
             subqueue.swept_below = 0
             return True
 
@@ -247,7 +253,7 @@ class Sweep:
         }
         # These keys are claimed by a live node, which may be this one, or are waiting for an operator's decision.
         blocked = blocked_keys(claims.values(), self._ledger, own_is_free=False)
-        by_action: dict[str, list[int]] = {}  # positions in `group`; `_KEEP` lists only the records to copy forward
+        by_action: dict[str, list[int]] = {}  # positions in `group`
         for position, key in enumerate(keys):
             if key in executed:
                 action = _REMOVE
@@ -255,7 +261,8 @@ class Sweep:
                 action = _KEEP
             else:
                 action = self._action_for(subqueue, group.values[position], claims.get(key), wall_ms)
-            if action != _KEEP or group.offsets[position] < copy_below:
+            stays_in_place = action == _KEEP and group.offsets[position] >= copy_below
+            if not stays_in_place:
                 by_action.setdefault(action, []).append(position)
         out: list[Instruction] = []
         for action, positions in by_action.items():
@@ -264,7 +271,7 @@ class Sweep:
                 out.append(self._copy_forward(subqueue, records))
                 self.copied_busy.update(filter(self._is_busy, (keys[position] for position in positions)))
                 continue
-            # These records are about to go, so move any that wait for a predecessor back into the subqueue first.
+            # The other actions work on the subqueue, so first return to it the tasks that wait in `ordering`.
             ordered_offsets = self._ordering.remove(subqueue.origin, records.offsets)
             self._index.give_back(subqueue.origin, list(ordered_offsets))
             if action == _REMOVE:
@@ -293,7 +300,7 @@ class Sweep:
     def _discard(self, subqueue: Subqueue, group: RecordGroup, outcome: str) -> list[Discard]:
         """Take those of these tasks that are still waiting, and return the instruction that discards them."""
         taken_offsets = self._index.take_waiting(subqueue, group.offsets)
-        _, offsets, raw_keys, values = among(group, taken_offsets)
+        _, offsets, raw_keys, values = among(group, taken_offsets)  # only the records at these offsets
         self.counters["parked_cancelled"] += len(offsets)
         return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
 
@@ -335,7 +342,8 @@ def _may_have_run(claim: Claim | None) -> bool:
     """Return whether an attempt may have started, given the key's latest claim."""
     if claim is None:
         return False
-    # A released claim means that the latest attempt never started, but an earlier one may have failed (`after > 0`) or
-    # been lost (`disturbed`). A lost attempt does not count once an operator has ruled out its effect (`resolved`).
-    has_lost_attempt = claim.disturbed and not claim.resolved
-    return claim.state is not ClaimState.RELEASED or has_lost_attempt or claim.after > 0
+    latest_may_have_started = claim.state is not ClaimState.RELEASED
+    # An earlier attempt may have run, and no operator has confirmed that it had no effect.
+    earlier_was_lost = claim.disturbed and not claim.resolved
+    earlier_has_failed = claim.after > 0
+    return latest_may_have_started or earlier_was_lost or earlier_has_failed

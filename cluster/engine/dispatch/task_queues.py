@@ -92,9 +92,9 @@ class TaskQueues:
         self._ledger, self._node = ledger, node
         self._index = Index(cache_bytes)
         self._dispatcher = Dispatcher()
-        self._held = HeldRecords(ledger)
-        self._lender = Lender(self._index, ledger, node)
-        self._borrower = Borrower(first_loan)
+        self._held = HeldRecords(ledger)  # the records that `_admit` holds outside their queue
+        self._lender = Lender(self._index, ledger, node)  # the loans to other nodes
+        self._borrower = Borrower(first_loan)  # the loans from other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
@@ -117,7 +117,7 @@ class TaskQueues:
         self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
 
     def waiting(self) -> Counter[tuple[str, str]]:
-        """Return how many tasks wait here or could be borrowed, by handler and kind (a subset of its tasks)."""
+        """Return how many tasks wait here or could be borrowed, by handler and *kind*, a category of its tasks."""
         return self._index.waiting + self._borrower.offered()
 
     @property
@@ -214,7 +214,7 @@ class TaskQueues:
         return self._take_instructions()
 
     def copied(self, copy: Copy, positions: Sequence[int]) -> None:
-        """Forget the records at these positions in `copy`, now that Kafka has replicated the sweep's copies of them."""
+        """Forget the originals of copied records. `positions` says which records of `copy` Kafka has replicated."""
         offsets = {copy.offsets[at] for at in positions}
         self._sweep.copies_in_flight -= len(positions)
         self._index.remove(copy.origin, list(offsets))
@@ -306,8 +306,8 @@ class TaskQueues:
     def _is_restricted(self, queue: QueueId) -> bool:
         """Return whether the queue's tasks must run in order, or count toward a tenant's limit.
 
-        Such a task must end before the next one may start, even on another node. It therefore runs under a *claim*, the
-        ledger's grant of the sole right to run it, because a node that loses its lease stops its claimed tasks.
+        If such a task kept running on a node that was cut off, another node could start the next one too early. So
+        the node must first *claim* the task in the ledger, and it stops its claimed tasks if it loses its lease.
         """
         return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
 
@@ -317,8 +317,10 @@ class TaskQueues:
         if tenant_limit:
             handler_kind = queue.handler, queue.kind
             was_reserved = handler_kind in self.tenants.slots_to_reserve(self._now)
-            if not (count := min(count, self.tenants.capacity(queue, tenant_limit, self._now))):
-                # If `capacity` has just asked for a share of the limit, keep a slot free until it is granted.
+            count = min(count, self.tenants.capacity(queue, tenant_limit, self._now))
+            if not count:
+                # The call to `capacity` may have requested a share of the tenant's limit for this node. Keep a slot
+                # free until the share is granted, unless one is already reserved.
                 if not was_reserved and handler_kind in self.tenants.slots_to_reserve(self._now):
                     slots.reserve(queue.handler, queue.kind, 1)
                 return 0
@@ -338,7 +340,7 @@ class TaskQueues:
 
     def _take_local(self, queue: QueueId, count: int) -> int:
         """Start up to `count` tasks from this node's own partitions, and return how many."""
-        # Tasks with and without an expiry time are in separate queues. Take from the one with the older tasks.
+        # A queue has a twin if only some of its tasks have an expiry time. Take from the twin with the older tasks.
         older_queue = self._index.oldest_variant(queue)
         records = self._ordering.take(older_queue, count, min(BATCH_BYTES, self._bytes_left), self._now, self._wall_ms)
         if records is None:
@@ -368,12 +370,12 @@ class TaskQueues:
         origin, keys = records.origin, keys_or_zeros(records.keys)
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
         executed = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
-        # This node's own claim does not keep a task from starting here, but does keep it from being lent.
+        # Hold the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
         to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
-        # A lent key neither starts nor is lent again, and a key in flight here is not lent.
+        # Hold the tasks that are out on loan. When lending, also hold those that are in flight here.
         if is_lending or self._lender.keys:
             to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
-        # If the sweep copied a record while its task was in flight or lent, hold the copy for as long as that lasts.
+        # Hold the sweep's copy of a record while the original is still in flight or on loan.
         if self._sweep.copied_busy:
             to_hold.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
         if to_hold or any(executed):
@@ -389,8 +391,8 @@ class TaskQueues:
             and origin.source is Source.INDEX
             and (subqueue := self._index.subqueue(origin)) is not None
         ):
-            # The partition's previous owner died, and may have been running the first tasks of each queue, so those
-            # must be claimed. `suspects` counts how many of them are left.
+            # The partition's previous owner died, and may have been running the first tasks of each queue. These
+            # *suspects* must be claimed. Count them down, so that the tasks after them can run without a claim.
             subqueue.suspects -= len(keys)
         return records, keys, claims
 
@@ -450,16 +452,18 @@ class TaskQueues:
     def _handle_fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
         """Pass records that were read again to whatever asked for them: a body cache, a sweep or a loan."""
         match purpose := self._rereads.answered(fetched, self._now):
-            case Subqueue():
-                self._out += filter(None, [self._index.fill(purpose, fetched, self._now)])
-            case Partition() if not is_connected:
+            case Subqueue():  # read to fill the cache of one queue in one partition
+                vanished = self._index.fill(purpose, fetched, self._now)
+                if vanished is not None:
+                    self._out.append(vanished)
+            case Partition() if not is_connected:  # read for a sweep, but the ledger's replica may be outdated
                 pass  # the sweep could discard a task that a new owner has claimed; it reads the range again later
-            case Partition():
+            case Partition():  # read for a sweep
                 for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
                     if isinstance(instruction, Discard):
                         self._count_in_flight(instruction.records.origin.queue, len(instruction.records.offsets))
                     self._out.append(instruction)
-            case _:
+            case _:  # read for a loan that arrived without bodies
                 self._start_borrowed(purpose.records, fetched)
 
     def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:

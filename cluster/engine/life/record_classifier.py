@@ -1,10 +1,12 @@
 """Decodes a batch of Kafka records, and sends each task to one of two state machines.
 
 A *claim* is one node's exclusive right to run a task. It is stored under the task's integer `key` in the *ledger*, the
-state that Raft replicates. That is expensive, so the first run of an at-least-once task normally does without a claim,
-and goes to `FastPath` in a `Delivered` event.
+state that Raft replicates. Claims are expensive, so there are two state machines:
 
-A task goes to `TaskLife` instead, in a `RecordsArrived` event, if it needs a claim for any of these reasons:
+- `FastPath` runs tasks without a claim. It receives them in a `Delivered` event.
+- `TaskLife` claims each task before it runs. It receives them in a `RecordsArrived` event, each as a `Record`.
+
+A task goes to `FastPath` unless it needs a claim for any of these reasons:
 
 - Its delivery guarantee is not at-least-once.
 - It is a retry. `envelope.after` is then the number of the attempt that failed, and otherwise 0.
@@ -140,18 +142,17 @@ class RecordClassifier:
                     disposal or DeadLetter(reason=str(error)),
                     self._terms.terms_or_fallback(envelope.handler),
                 )
-            # Here, a first run is an at-least-once task that is not a retry and does not have the option `CLAIMED`.
+            # Judging by its record alone, this is the first run of an at-least-once task.
             is_first_run = terms.guarantee is Guarantee.AT_LEAST_ONCE and not envelope.after
             is_first_run = is_first_run and CLAIMED not in envelope.options
-            is_suspect = offset < records.suspect_below
+            is_suspect = offset < records.suspect_below  # it may have been running when the previous owner died
             may_skip_claim = is_first_run and not (records.must_claim or is_suspect or key in claims)
             # A further record of a key that `TaskLife` already has must go there too.
             if key in self._task_life_keys or (disposal is None and not may_skip_claim):
                 record = _record(records, key, envelope, offset, terms, value, claims.get(key))
-                # To find tasks that crash their node, each task counts the node deaths during its runs. The count
-                # normally comes from the claims that dead nodes left behind. A first run leaves no claim, so if it may
-                # have been running when the previous owner died, that death is counted here. This does not apply to
-                # tasks with an order key or a per-tenant limit, because even their first runs are claimed.
+                # A task that keeps crashing its node is detected by counting the claims that dead nodes left on it.
+                # An unclaimed first run leaves no such trace, so count the previous owner's death here. Ordered tasks
+                # and tasks with a per-tenant limit do not need this, because even their first runs are claimed.
                 is_always_claimed = origin.queue.ordered or (
                     bool(origin.queue.tenant) and envelope.handler in rules.tenants
                 )
@@ -195,20 +196,22 @@ def _record(
 ) -> Record:
     """Return the `Record` of a task that is to be claimed. `claim` is the latest claim of its key, if any."""
     task = task_of(key, envelope, records.origin.queue.priority, records.stored_s)
-    last_harmless_attempt = 0  # attempts up to this number are not counted as node deaths
+    # Attempts after `last_harmless_attempt` count as having killed their node. For example, if the claim of attempt 5
+    # was never ended and no earlier attempt may have run, only attempt 5 counts, and the last harmless one is 4.
+    last_harmless_attempt = 0
     if claim is not None and claim.after == envelope.after:  # the claim was made for this same record
-        # Up to two attempts may have been lost with their node: the latest, if its claim never ended (`standing`), and
-        # an earlier one, if the ledger says that it may have run (`disturbed`).
-        possible_deaths = claim.standing() + claim.disturbed
-        last_harmless_attempt = claim.attempt - possible_deaths
-    deaths, retry_of = deaths_of(envelope.options), _retried_key(envelope.options)
+        latest_never_ended = claim.standing()
+        earlier_may_have_run = claim.disturbed
+        last_harmless_attempt = claim.attempt - (latest_never_ended + earlier_may_have_run)
+    deaths = deaths_of(envelope.options)
+    retry_of = _retried_key(envelope.options)
     return Record(task, envelope.after, records.origin, offset, terms, value, deaths, retry_of, last_harmless_attempt)
 
 
 def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) -> Task:
     """Return the `Task` that the executor runs for this record. Its attempt number and lease are still 0."""
     options = envelope.options
-    # The number of failed attempts that certainly did not kill their process or fail a whole batch.
+    # A failure is ordinary unless the worker process died or the task's whole batch failed.
     ordinary_failures = ordinary_failures_of(options) if envelope.after else 0
     return _new(
         Task,
@@ -223,7 +226,7 @@ def task_of(key: int, envelope: Envelope, priority: str, stored_s: float = 0.0) 
             0,  # lease
             expiry_of(options),
             stored_s,
-            ordinary_failures,  # answered
+            ordinary_failures,  # `Task.answered`
             trace_of(options),
             metadata_of(options),
         ),
@@ -235,14 +238,37 @@ def _records_to_claim(
 ) -> list[Record]:
     """Return a `Record` for each task of a batch that was decoded into columns, and thus has no retries or options."""
     handlers, kinds, arguments, _ = columns
-    level, zeros = LEVELS[records.origin.queue.priority], repeat(0)
-    # For speed, the tuples are built by zipping one iterable per field. The fields of `Task` are in the same order as
-    # in `task_of`. Those from the level onward are equal for the whole batch.
-    shared = repeat(level), zeros, zeros, repeat(records.stored_s), zeros, repeat(""), repeat(b"")
-    tasks = map(_new, repeat(Task), zip(keys, keys, zeros, handlers, arguments, kinds, *shared, strict=False))
-    # The fields of `Record`: task, failed_attempt, origin, offset, terms and value. The three remaining ones are 0.
-    fields = tasks, zeros, repeat(records.origin), records.offsets, map(terms.__getitem__, handlers), records.values
-    return list(map(_new, repeat(Record), zip(*fields, zeros, zeros, zeros, strict=False)))
+    zeros = repeat(0)
+    # For speed, the tuples are built by zipping one iterable per field.
+    task_rows = zip(
+        keys,  # seq
+        keys,
+        zeros,  # attempt
+        handlers,
+        arguments,
+        kinds,
+        repeat(LEVELS[records.origin.queue.priority]),
+        zeros,  # lease
+        zeros,  # expires_ms
+        repeat(records.stored_s),
+        zeros,  # answered
+        repeat(""),  # trace
+        repeat(b""),  # metadata
+        strict=False,
+    )
+    record_rows = zip(
+        map(_new, repeat(Task), task_rows),
+        zeros,  # failed_attempt
+        repeat(records.origin),
+        records.offsets,
+        map(terms.__getitem__, handlers),
+        records.values,
+        zeros,  # deaths
+        zeros,  # retry_of
+        zeros,  # last_harmless_attempt
+        strict=False,
+    )
+    return list(map(_new, repeat(Record), record_rows))
 
 
 def _retried_key(options: Mapping[str, Any]) -> int:
