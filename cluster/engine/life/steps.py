@@ -69,8 +69,8 @@ class Steps:
 
         There is one special case. Suppose that node A died while it held the task, and this node has taken it over
         (`is_recovered`). After a plain release, the ledger would report the next claim as a takeover too, so the task
-        would be blamed for two node deaths instead of one. The attempt therefore ends with a retry record, which carries
-        the count of deaths and does not count toward the retry limit.
+        would be blamed for two node deaths instead of one. The attempt therefore ends with a retry record, which
+        carries the count of deaths and does not count toward the retry limit.
         """
         # The claim is still held if it was granted to the current *session*, this node's membership in the ledger.
         if task.is_recovered and not task.record.is_suspect and task.session == self._store.session:

@@ -59,8 +59,8 @@ IDLE_TICK_S = 0.25  # the longest sleep otherwise
 DRAIN_POLL_S = 0.02
 WAITERS_EXPECTED_S = 30.0  # how long `has_waiters` stays true after `note_waiter`
 HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
-# The counters of `TaskQueues`, listed here so that they are reported even while they are 0. A record is "parked"
-# while it is held outside its queue, because its task is running elsewhere or awaits an operator's decision.
+# The counters of `TaskQueues`, listed here so that they are reported even while they are 0. "Parked" refers to a
+# task that has waited a long time, or that is held outside its queue while it runs elsewhere or awaits an operator.
 COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
