@@ -64,7 +64,8 @@ class CapacityView:
         if declared is None or pool is None:
             return Profile(handler_kind, None, Lane.CPU_SHORT, is_blocked=True)
         lane = labels.lane(handler, kind) if queue is None else queue.lane
-        # Each entry is `(key, limit)`. `Capacity` compares the limit with the current usage in `Snapshot.loads[key]`.
+        # A limit applies to a handler, to a lane or to one queue. Each is paired with the key under which
+        # `Snapshot.loads` has the current usage: `handler`, `(lane,)` or `(handler, kind)`.
         concurrency_limits: list[tuple[Hashable, int]] = []
         if declared.max_running is not None:
             concurrency_limits.append((handler, declared.max_running))
@@ -73,7 +74,7 @@ class CapacityView:
         if limits.lanes and lane in limits.lanes:
             concurrency_limits.append(((lane,), limits.lanes[lane]))
         if queue is not None and queue.limit != UNLIMITED and pool.form is not Form.PROCESS:
-            # The queue's adaptive limit applies only to workers for I/O-bound tasks, which are all the other forms.
+            # The executor adapts this limit itself. It does not apply in `PROCESS` pools, which run CPU-bound tasks.
             concurrency_limits.append((handler_kind, queue.limit))
         rate = backlog.rates.get(handler)
         batch = declared.batch
@@ -100,15 +101,15 @@ class CapacityView:
         gathering: dict[HandlerKind, int] = {}
         for queue in backlog.waiting():
             handler_kind = queue.handler, queue.kind
-            if queue.alone:  # tasks that run in isolation, because they may have crashed a worker
+            if queue.alone:  # each of its tasks runs isolated in a process, because it may have crashed a worker
                 isolated.append(handler_kind)
             elif queue.batching is None:  # an ordinary handler, which takes one task per call
                 queued.append((handler_kind, queue.queued))
             elif queue.is_gathering:  # a batch handler that is waiting for enough tasks to fill a call
                 gathering[handler_kind] = queue.queued
             else:
-                # Round a batch handler's queue up to whole batches. A partial last batch would look like room even when
-                # no slot is free, so the caller would keep adding tasks and the queue would never run empty.
+                # Round up to whole batches: with batches of 10, report 13 tasks as 20. Otherwise, the 7 missing tasks
+                # would count as room even while all workers are busy, and the caller would never let the queue empty.
                 padding = -queue.queued % queue.batching.size
                 queued.append((handler_kind, queue.queued + padding))
         # A rate limit is a token bucket, with one token per start. `Capacity` admits tasks that can start within
@@ -137,23 +138,24 @@ class CapacityView:
         backlog = self._backlog
         for each in backlog.pools.values():
             each.outside.clear()
-        for (handler, kind), count in self.expected.items():
+        for (handler, kind), waiting_outside in self.expected.items():
             queue, pool = backlog.locate(handler, self._labels.queue_kind(handler, kind))
             if queue is None or pool is None:
                 continue
             usage = backlog.usage_by_handler[handler]
             tokens = UNLIMITED if usage.rate is None else int(usage.tokens)
-            runnable = min(count, usage.free(queue), backlog.lane_free(queue.lane), tokens)
+            # This many of the tasks could start now, as far as their concurrency and rate limits are concerned.
+            runnable = min(waiting_outside, usage.free(queue), backlog.lane_free(queue.lane), tokens)
             if runnable > 0:
                 outside = pool.outside.setdefault(queue.lane, OutsideBacklog())
                 outside.runnable += runnable
-                outside.work_s += count * (self._labels.mean_s(handler, kind) or MEAN_UNKNOWN_S)
+                outside.work_s += waiting_outside * (self._labels.mean_s(handler, kind) or MEAN_UNKNOWN_S)
 
     def take_surplus(self, now: float, checks: Collection[str]) -> list[Task]:
         """Withdraw tasks from queues that have had more tasks than room for `SURPLUS_S`. The oldest tasks stay.
 
-        `checks` names the handlers that find out whether another task's side effect has happened. Their queues are
-        never trimmed, and neither are those that are waiting for a batch to fill.
+        Two types of queue keep all their tasks: those that are waiting for a batch to fill, and those of the handlers
+        named in `checks`. A *check* is a handler that finds out whether another task's side effect has happened.
         """
         # Rebuild this mapping on each call, so that a queue without a surplus loses its entry.
         previous_since_s, self._surplus_since_s = self._surplus_since_s, {}
@@ -165,15 +167,15 @@ class CapacityView:
         surplus: list[Task] = []
         for queue in queues:
             if queue.alone:
-                # Isolated tasks do not run in the handler's usual pool, but `Capacity` reports the room of that pool.
-                # The caller would therefore offer withdrawn tasks again immediately. Keep them unless they cannot start
-                # at all, as during a pause.
+                # Keep isolated tasks unless they cannot start at all, as during a pause. Withdrawing them would be
+                # futile: the caller sees the room of the handler's usual pool, which these tasks do not use, and would
+                # offer them again immediately.
                 room = 0 if self.profile(queue.handler, queue.kind).is_blocked else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
                 capacity.reserve(queue.handler, queue.kind, min(room, queue.queued))
-            # Only tasks that are known to be short may exceed the room. `is_unknown` means too few measured runs.
-            tasks_max = room if queue.lane.is_long or queue.is_unknown else room * SURPLUS_FACTOR
+            may_be_long = queue.lane.is_long or queue.is_unknown  # unknown: too few runs have been measured
+            tasks_max = room if may_be_long else room * SURPLUS_FACTOR
             if queue.queued <= tasks_max:
                 continue
             surplus_since_s = previous_since_s.get(queue, now)
@@ -197,7 +199,7 @@ class CapacityView:
             # Count a working local pool at its full size, as if all its workers had started.
             if state.slots and not pool.source.is_remote:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)
-        # `loads[pool]` is the pool's usage by short tasks, so leave those entries out.
+        # Ignore the running short tasks. Their usage is in the entries of `loads` whose key is a pool.
         loads = {key: load for key, load in snapshot.loads.items() if key not in pools}
         # Assume that at least one token is available, unless the rate is 0.
         rates = self._backlog.rates
@@ -217,7 +219,8 @@ def _pool_state(pool: Pool) -> PoolState:
             ready_slots += runner.slots
         else:
             leaving_slots += runner.busy
-    slots = pool.slots + pool.spares  # spares are extra slots, added while long tasks occupy those of short ones
+    # Some slots are reserved for short tasks. While long tasks occupy those, the pool gets spare slots to replace them.
+    slots = pool.slots + pool.spares
     # A pool that is still starting its first runner reports its full size.
     is_starting = not ready_slots and not pool.source.is_remote and pool.failed_starts < FAILED_STARTS_MAX
     if ready_slots:
@@ -229,9 +232,9 @@ def _pool_state(pool: Pool) -> PoolState:
         slots=slots,
         long_slots=pool.long_slots,
         long=pool.running_long,
-        unknown=pool.running_unknown,
-        probes=max(1, pool.slots // SLOTS_PER_PROBE),
+        unknown=pool.running_unknown,  # running tasks that may be short or long
+        probes=max(1, pool.slots // SLOTS_PER_PROBE),  # how many such tasks may use the reserved slots
         lent=pool.lent,
-        is_shared=pool.form is Form.PROCESS,
+        is_shared=pool.form is Form.PROCESS,  # process pools share one limit on long tasks
         is_starting=is_starting,
     )

@@ -3,19 +3,23 @@
 It does no I/O. The executor's main loop reports events to it, with methods that are mostly named after the event
 (`ready`, `ended`, `gone`). The loop then calls `instructions`, and carries out the result.
 
-Tasks run in *runners*, which are worker processes or remote workers. Runners that have loaded the same handler code
-(`Source`) and run tasks in the same way (`Form`: one at a time, in threads or in an event loop) are a *pool*.
+Tasks run in *runners*, which are worker processes or remote workers. A *pool* is a group of runners that have loaded
+the same handler code (`Source`) and run tasks in the same way (`Form`: one at a time, in threads or in an event loop).
 
-A task first waits in a queue of its handler. The queue is in one of its pool's four *lanes*: CPU-bound or I/O-bound,
-and short or long. Measured runs decide which lane, and that decision is the queue's `Label`. When a runner has a free
-slot, it is sent a *batch* of one or more tasks from a queue.
+A task passes through the scheduler in four steps:
+
+1. `offer` puts it in a queue of its handler. The queue is in one of its pool's four *lanes*: CPU-bound or I/O-bound,
+   and short or long.
+2. When a runner has a free slot, `instructions` assigns it a *batch* of one or more tasks from a queue.
+3. `ended` removes the task when it has finished. If it never started, `returned` requeues it instead.
+4. `measured` records the cost of the run. That may change the queue's `Label`, which determines its lane.
 
 `Scheduler` mostly routes each event to its parts, which append to one shared list of instructions:
 
 - `Backlog` holds the queued tasks and enforces the limits.
 - `Sender` chooses the next batch for each free slot.
 - `OverrunWatch` looks for running tasks that take too long.
-- `Upkeep` decides how many runners and slots each pool has, and starts or resizes runners to match (`staff`).
+- `Upkeep` decides how many runners and slots each pool has, and starts or resizes runners to match.
 - `RunTally` counts the runs of each handler.
 - `CapacityView` describes the free capacity to callers that keep their own backlog.
 """
@@ -42,7 +46,7 @@ from quorate.executor.scheduling.views import lane_statistics, rooms, runner_sta
 from quorate.executor.stats import LaneStatistics, RunnerStatistics
 from quorate.executor.task import Form, Label, Lane, Limits, Reason, Sample, Status, Task
 
-# The interval at which queued tasks gain priority with age. Gaining one level takes at least a second.
+# How often the priorities of queued tasks are updated for their age. A task gains at most one level per second.
 REFRESH_S = 0.25
 SIZING_S = 0.5  # the interval at which pools are resized
 # The cost of a new process and its imports. For fair scheduling, it counts as run time of the handler that crashed.
@@ -52,8 +56,8 @@ DEATH_COST_S = 0.2
 class Scheduler:
     """Schedules the tasks of one executor.
 
-    Methods identify a runner by its ID, `runner`. They identify a task that has been sent to a runner by its `number`,
-    a temporary ID for as long as the task is there.
+    In all methods, `runner` is a runner's ID, and `record` is the scheduler's record of that runner's state and tasks.
+    `number` is the temporary ID that a task has while it is in a runner.
 
     Args:
         handlers: The executor's live mapping of declarations.
@@ -85,13 +89,12 @@ class Scheduler:
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
         self._sender.uses_admission = uses_admission
-        # Increment `view.revision` whenever handlers, labels or limits change.
         self.view = CapacityView(labels, handlers, self.backlog)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
         self._last_runner_id = 0
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
-        self._needs_staffing = True  # set whenever runners may have to be started or resized
+        self._needs_staffing = True  # whether runners may have to be started or resized (`_staff_pools`)
         self._is_stopping = False
         self._deferred_error: Exception | None = None  # caught in `ended` or `returned`, raised by `instructions`
         self._refreshed_s = -1.0  # when `tick` last did the work that is due every `REFRESH_S`
@@ -135,12 +138,13 @@ class Scheduler:
     def arrived(self, source: Source, slots: int, now: float) -> int:
         """Add a ready remote runner and return its ID. Call `gone` when it leaves."""
         pool = self.pools[source, Form.THREADS]
-        record = RunnerLoad(self._next_runner(), pool.form, slots=slots, started_s=now)
+        runner = self._next_runner()
+        record = RunnerLoad(runner, pool.form, slots=slots, started_s=now)
         record.state = RunnerState.READY
         self._upkeep.arrived(pool, record)
-        self._runners[record.number] = pool, record
+        self._runners[runner] = pool, record
         self.backlog.relabel_all(now)
-        return record.number
+        return runner
 
     def resized(self, runner: int, slots: int) -> None:
         """Set a remote runner's number of slots, which is 0 while it is unreachable."""
@@ -225,8 +229,10 @@ class Scheduler:
             for batch, _, is_over in groups:
                 if batch is not None and is_over:
                     batch.forget()  # the batch may still be listed in `record`, so mark all its tasks as ended
-        # Join the groups' tasks. Those of a single group are returned without copying them.
-        return groups[0][1] if len(groups) == 1 else [task for _, tasks, _ in groups for task in tasks]
+        if len(groups) == 1:  # avoid copying the list
+            _, ended_tasks, _ = groups[0]
+            return ended_tasks
+        return [task for _, tasks, _ in groups for task in tasks]
 
     def returned(self, runner: int, numbers: Sequence[int], now: float) -> list[Task]:
         """Requeue tasks that were sent but never started. Return any that an internal error kept out of the queue."""
@@ -261,9 +267,9 @@ class Scheduler:
         queue = self.backlog.find(handler, kind)
         if queue is None:
             return
-        if queue.is_unknown:  # it had too few measurements for a label
+        if queue.is_unknown:  # too few of its runs had been measured, which may have changed now
             self.backlog.update_known(queue, now)
-        if queue.form is not Form.PROCESS:
+        if queue.form is not Form.PROCESS:  # only I/O-bound tasks have an adaptive concurrency limit
             pool = self.backlog.pool_of(queue)
             concurrency_limit_changed = self._upkeep.measured(pool, queue, samples, count, timed_out, now)
             if concurrency_limit_changed:
@@ -347,7 +353,7 @@ class Scheduler:
         if now - self._sized_s >= SIZING_S:
             self._sized_s = now
             self.backlog.forget_idle(now)
-            self._upkeep.forget(self.backlog.queues())  # keeps concurrency limits only for the remaining queues
+            self._upkeep.forget(self.backlog.queues())  # forgets the concurrency limits of all *other* queues
             self.view.update_outside_backlogs()  # counts the tasks that still wait in the caller's own backlog
             self._upkeep.tick(now)
             self._needs_staffing = True
@@ -365,17 +371,21 @@ class Scheduler:
         if not self._is_stopping:
             # `start_s` is when the backoff after a runner's failed start ends.
             if self._needs_staffing or self.backlog.needs_runners or now >= self._upkeep.start_s:
-                self._needs_staffing = self.backlog.needs_runners = False
-                self._upkeep.staff(now)  # decides which runners to start or resize; new ones are indexed below
-                for pool in self.pools.values():
-                    for runner, record in pool.runners.items():
-                        self._runners.setdefault(runner, (pool, record))
+                self._staff_pools(now)
             for pool in self.pools.values():
                 if pool.runners:
                     self._sender.fill(pool, now)
         out = self._instructions.copy()
         self._instructions.clear()
         return out
+
+    def _staff_pools(self, now: float) -> None:
+        """Start and resize runners to match the size of each pool, and add the new runners to `_runners`."""
+        self._needs_staffing = self.backlog.needs_runners = False
+        self._upkeep.staff(now)
+        for pool in self.pools.values():
+            for runner, record in pool.runners.items():
+                self._runners.setdefault(runner, (pool, record))
 
     def _next_runner(self) -> int:
         self._last_runner_id += 1

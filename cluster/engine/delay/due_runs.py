@@ -8,8 +8,8 @@ The node therefore waits at most ten seconds for a run, and stops sooner if the 
 node. It then *gives up* waiting: the caller reserves the running task through Raft, so that no other node starts it,
 and moves its record to the task topic.
 
-Runs are timed in batches. A *batch* has the tasks of one partition and one queue (the same handler, priority and
-tenant) that started within a few seconds.
+The ten seconds are counted per *batch*: the tasks of one partition and one queue (the same handler, priority and
+tenant) that started within `SHARED_S` of the first of them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPa
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin, Source
 
-SHARED_S = 5.0  # how long after its first task a batch accepts further tasks
+SHARED_S = 5.0  # tasks that start within this time of a batch's first task share that batch
 GIVEN_UP_AFTER_S = 10.0  # counted from the first task of the batch
 
 

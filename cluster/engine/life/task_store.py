@@ -3,9 +3,9 @@
 A *claim* is the exclusive right to run a task. The node requests it from the *ledger*, the state that Raft replicates,
 under the task's key (its integer ID). It then runs the task, and records the outcome in the ledger.
 
-Nearly all tasks are *undisturbed*: each of those steps succeeds the first time. For such a task, `batches.py` stores
-only the Kafka record and the current step, a `State`. As soon as anything else happens to the task, `get` permanently
-converts it to a full `ClaimedTask` object.
+Nearly all tasks are *undisturbed*: each of those steps succeeds the first time. To save time, such a task is stored as
+only its Kafka record and its current step, a `State`. Any other event, such as a failed run, looks the task up with
+`get`, which permanently converts it to a full `ClaimedTask` object.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from quorate.cluster.engine.life.isolation import Isolation
 from quorate.cluster.engine.life.timers import Timers
 from quorate.consensus import Outcome
 
-# These states imply that a claim was granted. RUNNING does not, because a run may start before its claim.
+# The states in which `check_invariants` requires a granted claim. RUNNING is not among them: a task that started without
+# needing a claim is added here, and claimed during its run, if the node loses its Kafka partition.
 UNDER_A_CLAIM = (State.CHECKING, State.SETTLING, State.FAILING, State.RELEASING, State.DOUBTING)
 BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a handler runs or is about to
 
@@ -25,24 +26,26 @@ BUSY = (State.CLAIMING, State.SETTLING, State.CHECKING, State.RUNNING)  # a hand
 class TaskStore:
     """The tasks of one node that have or await a claim, by key.
 
-    Every task is in `records`, and in either `undisturbed` or `tasks`. The store has no size limit, because the node
-    limits how many tasks it dispatches.
+    The store has no size limit, because the node limits how many tasks it dispatches.
     """
 
     def __init__(self) -> None:
-        self.records: dict[int, Record] = {}
-        self.undisturbed: dict[int, State] = {}
-        self.tasks: dict[int, ClaimedTask] = {}
+        self.records: dict[int, Record] = {}  # the Kafka record of every task
+        self.undisturbed: dict[int, State] = {}  # the current step of each undisturbed task
+        self.tasks: dict[int, ClaimedTask] = {}  # the tasks that are not undisturbed
+        self.held_bytes = 0  # the total size of the records
+
+        # Claims belong to the node's *session* in the ledger, which lasts as long as the node renews a lease.
+        self.session = 0  # the ID of the current session
+        self.is_leased = True  # whether its lease is still valid
+
         self.now = 0.0  # the time of the event that is being handled
-        self.session = 0  # the number of this node's leased membership in the ledger, which owns its claims
         self.lost_below = 0  # smaller keys were issued by a ledger that was lost, so their claims are unknown
-        self.is_leased = True  # whether the session's lease is held
         self.is_stopping = False
         self.cancelling: Container[int] = frozenset()  # the keys that are being cancelled
         self.timers = Timers()
         self.isolation = Isolation()  # the tasks that are suspected of killing their node
         self.is_fast_path_busy = False  # whether tasks that need no claim, and so bypass this store, are in flight
-        self.held_bytes = 0  # the total size of the records
 
     def get(self, key: int) -> ClaimedTask | None:
         """Return the task with this key, converting it to a `ClaimedTask` if it was undisturbed."""
@@ -52,7 +55,7 @@ class TaskStore:
             if state is not State.CLAIMING:  # its first claim was granted, and nothing has failed since
                 task.attempt = task.claims = 1
                 task.session = self.session
-                task.outcome = Outcome.DONE
+                task.outcome = Outcome.DONE  # the only outcome that an undisturbed task is recorded with
             self.tasks[key] = task  # add before deleting, because other threads read the task's state
             del self.undisturbed[key]
         return task
@@ -83,7 +86,7 @@ class TaskStore:
         return task.is_partition_revoked or self.is_stopping
 
     def wait(self, task: ClaimedTask, state: State, due: float) -> None:
-        """Put the task in `state`, and set its timer for the time `due`."""
+        """Make the task wait in `state`, with a timer that fires at the time `due`. This call does not block."""
         task.state, task.due = state, due
         self.timers.add(due, task.key)
 

@@ -84,9 +84,9 @@ class ClusterBacklog:
         filling: The handlers whose submits are refused, because they use the most memory in an index that is over its
             size limit.
         is_complete: Whether every partition was reported.
-        counted_ms: The wall-clock time at which `is_complete` was last true, or 0.
-        complete_ms: The older of `counted_ms` and the time at which the delayed tasks were last counted. Only the
-            caller of `BacklogCounter.count` knows the latter, so `count` returns `counted_ms` here for it to adjust.
+        counted_ms: The wall-clock time at which all partitions were last reported, or 0.
+        complete_ms: The same, but also covering the delayed tasks, which are counted separately. It starts out equal to
+            `counted_ms`, and the caller of `BacklogCounter.count` lowers it if the count of delayed tasks is older.
     """
 
     counts: Sequence[QueueCount] = ()
@@ -191,7 +191,7 @@ def unfinished(count: QueueCount) -> int:
 
 
 def add_counts(one: QueueCount, other: QueueCount) -> QueueCount:
-    """Return `one` with the numbers of `other` added, and with the earlier of their times."""
+    """Return `one` with the numbers of `other` added, and with the earlier `since_ms` of the two."""
     return one._replace(
         waiting=one.waiting + other.waiting,
         dispatched=one.dispatched + other.dispatched,

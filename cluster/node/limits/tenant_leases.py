@@ -56,19 +56,19 @@ class TenantLeases:
     def _update_shares(self) -> bool:
         """Update the shares once. Return True if the ledger answered a request, as another may then be needed."""
         if not self._shares.is_leased():
-            # Other nodes may soon get these shares, so start no more tasks under them.
+            # The lease is ending, so other nodes may soon get these shares. Set all tenants' local limits to 0.
             self._flow.allot_tenants(TenantLimits.stop)
             return False
         shares = self._shares
         rotation = int(time.time() / TURN_S)  # decides which nodes get a remainder
         if not shares.resolve():  # the result of the previous request is still unknown
             return False
-        session = shares.session
-        held_limits = shares.names()
+        session = shares.session  # this node's registration in the ledger, to which its shares belong
+        limit_names = shares.names()  # the limits of which this node holds or wants a share
         now = time.monotonic()
         # `allot_tenants` calls the function while the flow thread is between two passes of its loop.
         desired_shares = self._flow.allot_tenants(
-            lambda tenants: tenants.allot(session, shares.own_share, held_limits, shares.others, rotation, now)
+            lambda tenants: tenants.allot(session, shares.own_share, limit_names, shares.others, rotation, now)
         )
         return self._request(desired_shares)
 

@@ -37,15 +37,13 @@ from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.system.loopback import is_loopback
 
-# The ledger has no fields for the next two values, so they are stored in its table of idempotency keys. An entry there,
-# a *binding*, maps a string to a task ID (`key`) and an expiry time (`until_ms`). These two bindings never expire.
-#
-# The cluster's identity is the `until_ms` of this binding: a random time in the very distant future.
-IDENTITY = "cluster:identity"
-# After a takeover, the `key` of this binding is the lost ledger's highest task ID. Nodes of version 0.2 read it here.
-LOST = "cluster:lost ledger"
+# This module stores two numbers in the ledger, which has no fields for them. It therefore uses two entries in the
+# ledger's table of idempotency keys. Such an entry, a *binding*, has a name, a task ID (`key`) and an expiry time
+# (`until_ms`). It is created with `bind` and then `confirm`. These are the names of the two bindings:
+IDENTITY = "cluster:identity"  # its `until_ms` is random, and serves as the cluster's identity
+LOST = "cluster:lost ledger"  # after a takeover, its `key` is the lost ledger's highest task ID; version 0.2 reads it
 LEDGER_IDENTITY_VALUES = (IDENTITY, LOST)
-IDENTITY_BITS = 61
+IDENTITY_BITS = 61  # both expiry times are at least 2**61 ms, so the bindings never expire
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 RETRY_S = 0.2
 WRITE_TIMEOUT_S = 10.0
@@ -73,7 +71,9 @@ class TopicOwnership:
     """Establishes in a thread that this cluster owns the topics, and then starts the heartbeat.
 
     Afterward, `update` keeps the owner record and the task topic's partition count in line with the cluster's nodes.
-    The heartbeat continues after `stop()`. Call `leave()` to end it when the node runs no more tasks.
+
+    `start()` and `stop()` control the thread. The heartbeat continues until `leave()`, which should be called when the
+    node runs no more tasks.
 
     Args:
         on_owned: Called first, once the topics are known to be this cluster's. A restarted node already has the
@@ -123,8 +123,9 @@ class TopicOwnership:
         self._heartbeat.start()
         self._on_owned()
         if self._retry_until_true(self._has_caught_up, RETRY_S):
-            bound = self._ledger.binding(LOST)
-            lost_below_in_ledger = 0 if bound is None else bound.key + 1
+            # Both the ledger and the owner record may say which task IDs a lost ledger had issued.
+            binding = self._ledger.binding(LOST)
+            lost_below_in_ledger = 0 if binding is None else binding.key + 1
             lost_below_in_record = 0 if self.loss is None else self.loss.below
             self._on_caught_up(max(lost_below_in_ledger, lost_below_in_record))
             self.is_confirmed.set()
@@ -188,14 +189,15 @@ class TopicOwnership:
         if owner is None or owner.cluster != identity:
             return False
         self.loss = owner.loss
-        # Heartbeats are offset commits on the owner topic. Committing its end keeps monitoring from showing a lag.
+        # A heartbeat is an offset commit on the owner topic. Use the offset after the owner record, so that Kafka
+        # monitoring shows no consumer lag.
         self._heartbeat.offset = owner.offset + 1
         return True
 
     def _local_identity(self) -> str:
         """Return the cluster's identity as far as the local replica knows it, or ""."""
-        bound = self._ledger.binding(IDENTITY)
-        return "" if bound is None else f"{bound.until_ms:x}"
+        binding = self._ledger.binding(IDENTITY)
+        return "" if binding is None else f"{binding.until_ms:x}"
 
     def _agreed_identity(self) -> str:
         """Return the identity that a quorum has agreed on. The first node to ask chooses it."""
@@ -238,7 +240,7 @@ class TopicOwnership:
             settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics
         )
         if not refusal and self._owner_topic.is_in_use(RUNNING_S):
-            refusal = owner_is_running(settings.prefix, owner)
+            refusal = owner_is_running(settings.prefix, owner)  # builds the error message
         if self._owner_topic.read() != owner:
             return  # another node has written an owner record meanwhile, which the caller will examine
         if refusal:
@@ -251,8 +253,10 @@ class TopicOwnership:
         )
         self.is_rebuilding = True
         loss = self._rebuild.run(_now_ms(), 0 if owner is None else owner.unique_since_ms)
-        if loss.below > 1:  # Kafka had at least one key
-            self._ledger.confirm(LOST, self._ledger.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS).key)
+        highest_lost_key = loss.below - 1
+        if highest_lost_key > 0:  # Kafka had at least one key
+            binding = self._ledger.bind(LOST, highest_lost_key, 1 << IDENTITY_BITS)
+            self._ledger.confirm(LOST, binding.key)
         self._write_owner(cluster, settings.name, loss.at_ms, owner, loss)
 
     def _follow_membership(self) -> None:
@@ -260,14 +264,12 @@ class TopicOwnership:
         if self._may_use_owner_topic:
             self._record_nodes()
         topic = tasks_topic(self._settings.prefix)
-        # Subtract one: replacing a voter briefly adds a member, and partitions added for it could never be removed.
-        voters = len(self._ledger.members()) - 1
-        if (
-            self._ledger.leader() == self._settings.listen
-            and (wanted := partitions_of(topic, voters)) > self._requested_partitions
-        ):
+        # Subtract one: replacing a voter briefly adds an extra one, and partitions added for it could never be removed.
+        lasting_voters = len(self._ledger.members()) - 1
+        is_leader = self._ledger.leader() == self._settings.listen
+        if is_leader and (wanted := partitions_of(topic, lasting_voters)) > self._requested_partitions:
             with suppress(SettingsError):  # a refused login is logged by the producers
-                add_partitions(self._settings.kafka_access, [topic], nodes=voters)
+                add_partitions(self._settings.kafka_access, [topic], nodes=lasting_voters)
             self._requested_partitions = wanted
 
     def _record_nodes(self) -> None:
@@ -293,7 +295,8 @@ class TopicOwnership:
         """Append an owner record that replaces `previous`. Read the topic again to learn whether it took effect.
 
         This is a compare-and-set: the record names the offset of `previous`, and is ignored if another record has
-        replaced that one first.
+        replaced that one first. `cluster` is the owner's identity, and `node` and `at_ms` say which node took the
+        topics and when.
         """
         previous_offset = NOBODY if previous is None else previous.offset
         host = host_if_loopback(self._ledger.members())
