@@ -8,8 +8,9 @@ claim belongs to the node's *session*, which is closed if the node stops renewin
 running the task, however. Suppose that node A loses its session during attempt 1, and then reports the task as done:
 
 - If no node has claimed the key since, the key is marked, and the report is called *late*.
-- If node B has claimed attempt 2, the report is *overtaken*. The key stays unmarked, and B finds out whether the task
-  took effect. The task may have run twice, so the table records a `DoubleEffect`.
+- If node B has taken the key over with attempt 2, the report is *overtaken*. The key stays unmarked until B reports
+  it. The task may have run twice, so the table records a `DoubleEffect`.
+- If B has already reported attempt 2, the key is *already executed*. This is a `DoubleEffect` too.
 
 Three commands mark keys:
 
@@ -82,9 +83,9 @@ class DoubleEffect(NamedTuple):
 
 
 class _Winner(NamedTuple):
-    """The claim whose mark was accepted for a key, after a takeover or an operator's decision.
+    """The attempt that marked a key, remembered in case an earlier attempt reports the same key afterward.
 
-    An earlier attempt may still report that key. Comparing it with the winner reveals the double effect.
+    Marking a key removes its claim. Without the winner, such a report would look like a harmless repeat.
     """
 
     attempt: int
@@ -154,7 +155,8 @@ class Marks:
 
         The key and the attempt number identify the claim, so `session` need not be the session that made it.
         """
-        # A batch of claims for attempt 1 is stored as one bitmap, so its keys can be marked together.
+        # `Claims` stores a batch of first attempts in a bitmap, and any other claim as a row of its own. The keys in
+        # the bitmap can be marked together, which is faster.
         in_bitmap: Keys = {}
         if keys and attempts.count(1) == len(keys):  # the usual case: all are first attempts
             in_bitmap = self._claims.first_claims(session, keys)
@@ -172,7 +174,7 @@ class Marks:
         """Mark claimed keys one by one. This handles every claim that is not stored in a bitmap."""
         if not keys:
             return [[], [], []]
-        closed = not self._sessions.open(session)
+        is_session_closed = not self._sessions.open(session)
         accepted: list[tuple[int, Row]] = []  # each key with its claim, packed into two integers
         unclaimed: list[int] = []
         late: list[int] = []
@@ -189,7 +191,7 @@ class Marks:
                 continue
             if row is None:  # the key has no claim
                 unclaimed.append(key)
-                if closed:
+                if is_session_closed:
                     late.append(key)
                 continue
             packed_attempt, packed_session = row  # `claim.py` describes the layout
@@ -202,15 +204,15 @@ class Marks:
                 doubles.append(DoubleEffect(key, session, attempt, holder, latest_attempt, time_ms))
                 continue
             accepted.append((key, row))
-            if closed or (holder != session and not self._sessions.open(holder)):
+            if is_session_closed or (holder != session and not self._sessions.open(holder)):
                 late.append(key)
         newly_marked = encode_ranges([*unclaimed, *(key for key, _ in accepted)])
         # Encoded ranges alternate gaps and lengths, so their running sums are the bounds of the ranges.
         self._executed.mark(from_ranges(list(accumulate(newly_marked))), outcome)
-        unusual_claims = self._claims.remove_rows(accepted)  # removes all, but does not return the ordinary ones
-        # An earlier attempt may still report if the claim followed a takeover (`disturbed`) or an operator's decision
-        # to run the task again (`resolved`).
-        self._remember_winners([claim for claim in unusual_claims if claim.disturbed or claim.resolved])
+        # Of the removed claims, `remove_rows` returns those with a flag. Two flags mean that an earlier attempt may
+        # still report: `disturbed` (the key was taken over) and `resolved` (an operator chose to run the task again).
+        flagged_claims = self._claims.remove_rows(accepted)
+        self._remember_winners([claim for claim in flagged_claims if claim.disturbed or claim.resolved])
         self._record_double_effects(doubles)
         return [encode_ranges(late), encode_ranges(already), encode_ranges(overtaken)]
 

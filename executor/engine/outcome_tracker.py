@@ -14,7 +14,8 @@ Two cases need more care:
   A task with a `lease` (a time-limited right to run on this node) must not run twice concurrently, and reporting its
   outcome would let another node start it. That outcome is held back until the code stops or the runner exits.
 
-A task has two IDs: `seq` is the caller's, and `number` is the scheduler's while the task is in a runner.
+The caller identifies a run by its `seq`. The scheduler and the runners identify it by its `number`. The task's `key` is
+only copied into the outcome.
 """
 
 from __future__ import annotations
@@ -70,7 +71,8 @@ class Death(NamedTuple):
 class OutcomeTracker:
     """Collects outcomes until the executor's main loop takes them.
 
-    With `separate_done`, tasks that returned `None` and printed nothing are reported separately, by seq only.
+    Many tasks succeed without a result or printed output. With `separate_done`, the tracker saves the cost of an
+    `Outcome` for these, and collects only their seqs in a separate list.
 
     A handler's *check* is a function that answers whether a task's effect has already happened. It runs like a task,
     and `take` converts its outcome into that answer.
@@ -79,10 +81,10 @@ class OutcomeTracker:
         finished_checks: Number of checks that have finished since the start.
         counts: Number of outcomes by status since the start.
         is_stopping: Whether unstarted tasks end as RETURNED (never started) instead of being requeued.
-        reports: Recent runs by source, from which `SourceVersions` decides whether to roll back a new version.
+        reports: Recent successes and failures, which decide whether a new version of the handlers is rolled back.
         needs_successes: Whether `reports` includes successful runs as well as failed ones.
-        deaths: Deaths still to be sent to a live worker for its `on_failure` hooks. The last `DEATHS_MAX` are kept.
-        run_times: `(seq, seconds)` of the separately reported tasks that ran for at least `RUN_TIME_MIN_S`.
+        deaths: The latest runs that died with their process. A live worker has yet to call their `on_failure` hooks.
+        run_times: `(seq, seconds)` for the tasks in the separate list that ran for at least `RUN_TIME_MIN_S`.
     """
 
     def __init__(self, scheduler: Scheduler, *, separate_done: bool = False) -> None:
@@ -128,7 +130,7 @@ class OutcomeTracker:
         self._checks[seq] = handler, declared
 
     def take(self) -> tuple[list[Outcome], list[int]]:
-        """Remove and return the unreported outcomes and the seqs of separately reported tasks.
+        """Remove and return the collected outcomes, and the separate list of seqs (see `separate_done`).
 
         Outcomes of checks are converted to answers and excluded from `counts`.
         """
@@ -169,7 +171,7 @@ class OutcomeTracker:
         return queued, sent
 
     def hold(self, lease: int, now: float) -> None:
-        """End as RETURNED the queued tasks that need a lease other than `lease`, which is now the current one."""
+        """React to the node now holding `lease`: queued tasks that need a different lease end as RETURNED."""
         # A task's `lease` is 0 if it needs none.
         for task in self._scheduler.backlog.withdraw(lambda task: task.lease not in (0, lease), now):
             self.end(task, Status.RETURNED)
@@ -258,7 +260,8 @@ class OutcomeTracker:
         samples: list[tuple[Task | None, Sequence[Any]]] = []
         failed: list[str] = []  # the handler of each task that failed
         interrupted: Counter[str] = Counter()  # by handler: tasks that started, but neither succeeded nor failed
-        is_any_held = is_batch_failure = False
+        is_any_held = False
+        is_batch_failure = False  # whether the failures come from one call of a batch handler
         for task, row in zip(tasks, rows, strict=True):
             if task is None:
                 continue
@@ -295,8 +298,8 @@ class OutcomeTracker:
     def _tally(self, counts: Mapping[HandlerKind, int], failed: Counter[str], stopped: Counter[str]) -> None:
         """Update the scheduler's numbers of successful and failed runs.
 
-        `counts` has all runs that ended, including those that `failed` and those that were `stopped` early, for example
-        by a cancellation. All are first counted as successful, and then those two groups are subtracted.
+        The successful runs are all runs that ended (`counts`), less those that `failed` and those that were interrupted
+        (`stopped`), for example by a cancellation.
         """
         tally = self._scheduler.tally
         for (handler, _), count in counts.items():
@@ -371,8 +374,8 @@ class OutcomeTracker:
     ) -> None:
         """End or requeue the tasks of a runner that has exited.
 
-        `statuses` has `(number, status)` for each task. The runner's `name` and `how` it exited are used in error
-        messages.
+        `statuses` has `(number, status)` for each task. The error messages include the runner's `name`, `how` it
+        exited, and the reason why it was `killed`, if it was.
         """
         self.recalled(runner, [number for number, status in statuses if status is Status.RETURNED], now)
         started = [(number, status) for number, status in statuses if status is not Status.RETURNED]
@@ -409,7 +412,8 @@ class OutcomeTracker:
         """End the tasks of a batch handler's call that took its process down. This counts as one failed run."""
         ended = zip(numbers, self._scheduler.ended(runner, numbers, now), strict=True)
         tasks = {number: task for number, task in ended if task is not None}
-        # The template for every task's outcome. Its `fault` says that the whole batch failed, so the task may rerun.
+        # Any one of the tasks may be the cause. `as_shared` notes that in the outcome's `fault` (the input to the retry
+        # policy), so that the tasks may run again.
         template = as_shared(Outcome(0, 0, status, error=why), len(tasks))
         for number, task in tasks.items():
             # A task that was taken back must not rerun, so it gets no `fault`.

@@ -5,10 +5,12 @@ sorts the scanned tasks into *queues*: tasks with the same handler, priority, te
 part of a queue that lies in one partition is a `Subqueue`. A task waits there until the dispatcher takes it, and stays
 in the index until the dispatcher completes it. The dispatcher may instead give the task back, to wait again.
 
-A backlog can be much larger than memory. The index keeps the offsets of all unfinished tasks, in compressed bitmaps
-named `open`, but caches only some of their *bodies* (record keys and values). Bodies are cached as they are scanned.
-When the cache is full, they are dropped from the tails of the subqueues that have the most, so a short queue never
-waits for Kafka. Dropped bodies are read again shortly before the dispatcher needs them.
+A backlog can be much larger than memory. The index keeps the offsets of all unfinished tasks, but caches only some of
+their *bodies* (record keys and values). In a subqueue, the bitmap `open` has the offsets of the unfinished tasks, and
+`uncached` those of the waiting tasks without a cached body.
+
+Bodies are cached as they are scanned. When the cache is full, the subqueues with the most bodies drop their last ones,
+so a short queue never waits for Kafka. Dropped bodies are read again shortly before the dispatcher needs them.
 
 Partitions are identified by *assignment*: a number for one period in which this node owns the partition.
 """
@@ -146,14 +148,15 @@ class Index:
         self.trim_cache(now)
 
     def oldest_variant(self, queue: QueueId) -> QueueId:
-        """Return `queue` or its twin, whichever has the older cached tasks. If `queue` has none cached, return it.
+        """Return the variant of `queue` that has the oldest cached task, or `queue` itself if it has no cached task.
 
-        Twins are two queues that differ only in whether their tasks have an expiry time (`QueueId.expires`). That
-        difference should not affect which task runs first.
+        A queue has two *variants*, because tasks with and without an expiry time are kept apart (`QueueId.expires`).
+        That split should not affect which task runs first.
         """
-        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:  # there is no twin
+        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:  # the other variant has no tasks
             return queue
-        subqueues = (*self.subqueues_of(queue), *self.subqueues_of(queue._replace(expires=not queue.expires)))
+        other_variant = queue._replace(expires=not queue.expires)
+        subqueues = (*self.subqueues_of(queue), *self.subqueues_of(other_variant))
         oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
         if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue)):
             return queue
@@ -162,15 +165,19 @@ class Index:
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached.
 
-        The result also says which tasks may have started on another node (`must_claim`, `suspect_below`). Before the
-        caller runs those, it must *claim* them: obtain the sole right to run them from the Raft group.
+        A task that may have started on another node must be *claimed* before it runs: the caller must obtain the sole
+        right to run it from the Raft group. The result reports two such cases:
+
+        - `must_claim`: One of these tasks was given back, and another node may have started it before that.
+        - `suspect_below`: The partition's previous owner died, and may have been running the tasks below this offset.
         """
         subqueues = self.subqueues_of(queue)
         ready = [subqueue for subqueue in subqueues if subqueue.cached]
         records = None
         if ready:
             subqueue = min(ready, key=attrgetter("since_ms"))
-            stored_s = now - max(0, wall_ms - subqueue.since_ms) / 1000  # `since_ms` on the monotonic clock
+            # `since_ms` is when the subqueue's oldest waiting task was stored. Convert it to the monotonic clock.
+            stored_s = now - max(0, wall_ms - subqueue.since_ms) / 1000
             bytes_before = subqueue.cached_bytes
             _, offsets, keys, values = subqueue.take(count, bytes_max)
             self.cached_bytes += subqueue.cached_bytes - bytes_before
@@ -196,7 +203,8 @@ class Index:
         found = subqueue.remove_waiting(BitMap64(offsets))
         self.cached_bytes += subqueue.cached_bytes - bytes_before
         self._adjust_waiting(subqueue, -len(found))
-        self.woken[subqueue.origin.queue] = None  # the bodies of neighboring tasks may have left the cache too
+        # Bodies leave the cache in chunks, so tasks that are still waiting may need theirs read again.
+        self.woken[subqueue.origin.queue] = None
         return found
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
@@ -248,7 +256,8 @@ class Index:
         partition = self.partitions.get(subqueue.origin.assignment)
         if partition is None:
             return None
-        first, vanished = fetched.request.first, BitMap64()
+        first = fetched.request.first
+        vanished = BitMap64()
         vanished.add_range(first, fetched.stop)  # narrowed below to the expected offsets that Kafka did not return
         for group in fetched.groups:
             target = partition.subqueues.get(group.queue)
@@ -326,7 +335,8 @@ class Index:
 def _wants_range(subqueue: Subqueue, first: int) -> bool:
     """Return whether a subqueue should cache its bodies from a range that was read for another subqueue.
 
-    The range starts at offset `first`. It is of no use yet if the subqueue lacks an earlier body.
+    The range starts at offset `first`. A subqueue's tasks are taken in offset order, so the range is of no use yet if
+    the subqueue has an uncached task before that offset.
     """
     leaves_no_gap = bool(subqueue.uncached) and subqueue.uncached.min() >= first
     return leaves_no_gap and subqueue.cached < 4 * subqueue.read_ahead and subqueue.cached_bytes < PREFETCH_BYTES

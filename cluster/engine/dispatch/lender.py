@@ -68,7 +68,8 @@ class Lender:
     method later removes them from the index.
 
     Attributes:
-        keys: For each key that is currently lent, the number of its records in open loans.
+        keys: For each key that is currently lent, the number of its Kafka records in open loans. A task can have
+            several records.
     """
 
     def __init__(self, index: Index, ledger: Ledger, node: NodeState) -> None:
@@ -97,20 +98,25 @@ class Lender:
     def offer(self, now: float, *, may_lend: bool) -> list[Send]:
         """Return the `Offers` to send to the other nodes now, if any.
 
-        The queues are examined at most once per interval. A queue is offered if it also had tasks the previous time, so
-        that this node has the first chance to run them, or immediately if this node cannot run them. A message is sent
-        when the set of offered queues changes, and is repeated every `STATUS_EVERY_S` in case it was lost.
+        The queues are examined at most once per interval. This node gets the first chance to run its own tasks, so a
+        queue is offered only when two examinations in a row find tasks in it. A queue that this node cannot run is
+        offered the first time.
+
+        A message is sent when the set of offered queues changes. It is repeated every `STATUS_EVERY_S` in case it was
+        lost.
         """
-        if not (may_lend and (self._index.waiting or self._offered)):
+        # Even without waiting tasks, an earlier offer may have to be withdrawn.
+        if not may_lend or not (self._index.waiting or self._offered):
             self._previously_waiting, self._has_unoffered = (), False
             return []
         if now < self._next_offer_s:
-            # It is too early to examine the queues. The index also counts waiting tasks by (handler, kind), so use that
-            # to see whether any are not on offer. If so, `next_offer_s` asks for another call.
+            # It is too early to examine the queues, so only note whether another call is needed. For that, the index's
+            # totals by handler and kind (a named subset of the handler's tasks) are enough.
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
-        peers, is_repeat_due = self._node.peers(), now >= self._next_repeat_s
+        peers = self._node.peers()
+        is_repeat_due = now >= self._next_repeat_s
         waiting = self._queues_to_offer(rotate=is_repeat_due) if peers else {}
         offers = {
             queue: task_count
@@ -122,7 +128,8 @@ class Lender:
         self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
-        if offers.keys() == self._offered and not (is_repeat_due and offers):
+        is_unchanged = offers.keys() == self._offered
+        if is_unchanged and not (is_repeat_due and offers):
             return []
         self._offered = set(offers)
         data = encode_message(Offers(list(offers.items())))
@@ -165,8 +172,9 @@ class Lender:
     def settle(self, now: float) -> None:
         """Remove finished tasks from the index, and take back the loans of silent borrowers.
 
-        A finished task stays lent until this node's replica of the ledger shows it as claimed or executed. Otherwise
-        another record with the same key could start here without a claim.
+        Kafka may have a second record of a lent task, and this node does not start that record while the key is in
+        `self.keys`. A finished task therefore stays there until this node's replica of the ledger, which may lag,
+        shows it as claimed or executed. Otherwise the second record could start here without a claim.
         """
         if now < self._next_settle_s:
             return
@@ -207,7 +215,8 @@ class Lender:
         """
         found: dict[QueueId, int] = {}
         # The index groups its queues by handler and priority. `UNREADABLE` has the records that are not tasks.
-        groups, bytes_left = self._index.queues, OFFERS_BYTES_MAX
+        groups = self._index.queues
+        bytes_left = OFFERS_BYTES_MAX
         for handler_and_priority, group in list(groups.items()):
             for queue in list(islice(group, OFFERS_PER_HANDLER)):
                 is_excluded = queue == UNREADABLE or self._node.is_paused(queue)

@@ -14,10 +14,11 @@ happens to every record. Each step waits for the event that confirms the previou
 its record is delivered again unless its retry is stored or its key is marked.
 
 `TaskLife._transitions` maps each state and event to the next step. `Steps` carries out the steps, and `RunRules`
-chooses those before and after a run. Two situations complicate the paths above:
+chooses those before and after a run. `Steps.finish` completes a task's record, and `Steps.drop` gives it back. Two
+situations complicate the paths above:
 
-- The task may lose its claim. It is then claimed again, and the new answer decides what happens. Completing the record
-  instead would lose the task if the session that took over the key has since ended.
+- The task may lose its claim. Completing the record would be unsafe, because a node that takes over the key may die
+  before it finishes the task. This node asks for a claim again, and the answer decides what happens.
 - The task may arrive without a claim (`attempt` is 0). The first run of an at-least-once task normally needs none, and
   is handled more cheaply by `fast_path.py`. The task moves here if that run fails or its partition is handed over.
 """
@@ -72,6 +73,9 @@ class Stray(NamedTuple):
 class TaskLife:
     """The claimed tasks in flight on this node, by key.
 
+    Most tasks are *undisturbed*: nothing unusual has happened to them. `Batches` advances these together, and they have
+    only a state. Every other task has a `ClaimedTask`, and goes through the transition table on its own.
+
     Attributes:
         overtaken: The number of marks that were refused because the key had been claimed again. Each of these tasks
             may have taken effect twice, and the ledger lists them.
@@ -117,14 +121,11 @@ class TaskLife:
         return self._store.held_bytes
 
     def lose_ledger(self, below: int) -> None:
-        """Record that keys under `below` were issued by a lost ledger, so their earlier claims are unknown."""
+        """Record that an earlier ledger was lost, along with any claims on its keys: those smaller than `below`."""
         self._store.lost_below = below
 
     def state(self, key: int) -> State | None:
-        """Return the task's state, or None if the task is not in flight here.
-
-        Most tasks are *undisturbed*: nothing unusual has happened to them, so they have a state but no `ClaimedTask`.
-        """
+        """Return the task's state, or None if the task is not in flight here."""
         task = self._store.tasks.get(key)
         return self._store.undisturbed.get(key) if task is None else task.state
 
@@ -154,7 +155,8 @@ class TaskLife:
 
     def next_due(self) -> float | None:
         """Return when to send the next `Tick`."""
-        next_timer, isolation_end = self._store.timers.next_due(), self._store.isolation.exclusive_until
+        next_timer = self._store.timers.next_due()
+        isolation_end = self._store.isolation.exclusive_until
         if next_timer is None:
             return isolation_end
         return next_timer if isolation_end is None else min(next_timer, isolation_end)
@@ -173,8 +175,7 @@ class TaskLife:
     def handle(self, event: Event, now: float) -> list[Instruction]:
         """Apply an event, and return the instructions that follow from it.
 
-        `Batches` advances the undisturbed tasks together, and returns the others, which go through the transition
-        table one by one.
+        Each call to `Batches` advances the undisturbed tasks, and returns the other tasks.
         """
         self._store.now, self._steps.out = now, InstructionBuffer()
         match event:
@@ -288,8 +289,8 @@ class TaskLife:
                     task.state = State.RUNNING
                     self._rules.ended(task, failure)
                 elif task.record.is_suspect and task.is_recovered and not task.lost_attempts:
-                    # The suspect's previous claim ended without a node death. If this claim were released, the next
-                    # owner would count that as a death, so store a retry that records the unchanged number of deaths.
+                    # The task is suspected of killing nodes, but no node died during its previous claim. If this claim
+                    # were released, the next owner would count a death. A retry record preserves the true count.
                     steps.store_retry(task, 0.0, SUSPECTED, rule=None, deaths=task.record.deaths)
                 elif store.is_leaving(task) or not store.is_leased:
                     steps.release(task)
@@ -370,10 +371,13 @@ class TaskLife:
             self._steps.mark(task, task.outcome)
 
     def _failed(self, task: ClaimedTask, is_own: bool) -> None:
-        """Complete the record if its attempt is now recorded as failed. Otherwise claim again to learn the key's state.
+        """Handle the ledger's answer to ending a claim as failed.
 
-        `is_own` means that this session still held the claim that it asked to end. `failed_attempt` is the attempt
-        that the record is a retry of, so the record must still run unless a later attempt has failed.
+        Normally the record has had its attempt, and is completed. In two cases, the key is claimed again instead:
+
+        - This session no longer held the claim (`is_own` is false), so the key's state is unknown.
+        - The claim was for an earlier attempt. For example, the record is the retry of attempt 2 (`failed_attempt`),
+          and the claim that ended was the orphaned one of attempt 2. The record itself has yet to run.
         """
         if is_own and task.attempt > task.record.failed_attempt:
             self._steps.finish(task, is_final=False)
@@ -382,8 +386,8 @@ class TaskLife:
 
     def _released(self, task: ClaimedTask, _: None) -> None:
         if task.is_orphaned:
-            # The orphaned claim's lost answer may have been RECOVER. Keep the task here, because giving its record
-            # back would lose count of the node deaths before that claim.
+            # The lost answer may have been RECOVER, a sign that a node died with this task. Giving the record back
+            # would lose count of such deaths, so the task stays here.
             task.is_orphaned = False
             self._steps.claim_again(task)
         else:

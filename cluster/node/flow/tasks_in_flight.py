@@ -4,14 +4,10 @@ Some tasks, such as retries and exactly-once tasks, must be *claimed* before the
 too. A claim is an entry for the task's integer ID, or *key*, in the *ledger*, the state that Raft replicates. The first
 run of an at-least-once task needs no claim, and takes a faster path.
 
-Each of the two groups has a state machine, and a driver that makes the state machine's calls to the ledger and Kafka:
-
-    tasks       state machine              driver
-    unclaimed   `_fast_path` (FastPath)    `_unclaimed` (FastPathTasks)
-    claimed     `life` (TaskLife)          `_claimed` (ClaimedTasks)
-
-Each driver collects the tasks that are ready to start in its list `runs`. `TasksInFlight` offers them to the executor,
-which runs them in worker processes.
+Each group of tasks has a state machine, which does no I/O: `TaskLife` for the claimed tasks, and `FastPath` for the
+unclaimed ones. A driver wraps each state machine, and makes its calls to the ledger and Kafka. The drivers, `_claimed`
+and `_unclaimed`, each collect the tasks that are ready to start in a list named `runs`. `TasksInFlight` offers those
+tasks to the executor, which runs them in worker processes.
 
 Only the thread that dispatches the node's tasks changes this state. It calls `turn` once per pass of its loop.
 """
@@ -104,7 +100,8 @@ class TasksInFlight:
             self._unclaimed, self._claimed, self._cancels, executor.handlers, terms, history_buffer
         )
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
-        self._is_executor_full = self._is_fast_path_busy = False
+        self._is_executor_full = False
+        self._is_fast_path_busy = False  # as last reported to `TaskLife`
 
     def __len__(self) -> int:
         return len(self._fast_path) + len(self.life)
@@ -178,8 +175,8 @@ class TasksInFlight:
     def revoke(self, assignment_id: AssignmentId, now: float) -> None:
         """Stop starting the tasks of an assignment that has ended.
 
-        An assignment is either a partition that this node owned, or tasks that another node lent to it. Those of its
-        tasks that are already running are claimed, so that no other node starts them too.
+        An assignment is either a partition that this node owned, or tasks that another node lent to it. This node now
+        requests claims for the assignment's running tasks, so that no other node starts them too.
         """
         running = list(filter(self._fast_path.is_running, self._fast_path.keys_from(assignment_id)))
         self.router.adopt(running, now, is_revoked=True)
@@ -216,7 +213,10 @@ class TasksInFlight:
         return Counter((task.handler, task.kind) for task in self._pending)
 
     def _report_fast_path(self, now: float) -> None:
-        """Tell `TaskLife` whether the fast path is busy, because a task that must run alone waits for it."""
+        """Tell `TaskLife` whether the fast path has tasks.
+
+        `TaskLife` tries to run a task alone if it is suspected of crashing nodes, and so waits for the node to be idle.
+        """
         if (is_busy := len(self._fast_path) > 0) != self._is_fast_path_busy:
             self._is_fast_path_busy = is_busy
             self._claimed.handle(life_events.FastPathBusy(is_busy=is_busy), now)
@@ -230,7 +230,7 @@ class TasksInFlight:
         runs, returned = self._cancels.split_cancelled(self._pending + self._unclaimed.runs + self._claimed.runs)
         may_include_claimed_tasks = bool(self._pending or self._claimed.runs)
         self._pending, self._unclaimed.runs, self._claimed.runs = [], [], []
-        if may_include_claimed_tasks and not self.is_stopping:
+        if may_include_claimed_tasks and not self.is_stopping:  # only claimed tasks have checks
             runs = self._hold_back_checked_tasks(runs, returned)
         while runs and not self.is_stopping:
             try:
@@ -250,16 +250,16 @@ class TasksInFlight:
             self.router.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + returned], now)
 
     def _hold_back_checked_tasks(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
-        """Return the tasks to offer now. Keep a checked task in `_pending` until a worker slot is free for it.
+        """Return the tasks to offer now, without the checked tasks for which no worker slot is free.
 
-        Before a retry, and for some handlers before every attempt, a user's *check* function may look for the effect of
-        an earlier attempt. Another task can take the worker slot in the meantime. If the checked task were offered
-        anyway, the executor could queue it and later return it unstarted. It would then need another check, possibly
-        many times over. In `_pending`, it gets the next free slot instead.
+        A *check* is a user's function that finds out whether an earlier attempt took effect. It may run before a retry,
+        or before every attempt. A checked task that had to queue in the executor could be returned unstarted, and would
+        need another check each time. It therefore waits in `_pending` for the next free slot.
 
-        If the queue of such a task is paused or can no longer run here, the task is appended to `returned`.
+        A checked task whose queue is paused, or can no longer run here, is appended to `returned` instead.
         """
-        capacity, ready = self._executor.capacity(), []
+        capacity = self._executor.capacity()
+        ready: list[Task] = []
         for task in runs:
             record = self.life.record(task.key)
             if record is None or (task.attempt == 1 and not record.terms.is_always_checked):
