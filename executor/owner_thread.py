@@ -54,7 +54,7 @@ TICK_S = 0.05  # the interval between ticks
 IDLE_TICK_S = 0.5  # the interval while no task is queued or running
 ENDING_TICK_S = 0.01  # the longest sleep while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use and CPU pressure
-# A runner that is told to drain finishes its tasks, runs the user's stop hooks and exits. If the hooks hang, it is
+# A draining runner finishes its tasks, runs the user's stop hooks and exits. If the hooks hang, it is
 # killed, but no sooner than `DRAIN_S` after the drain started and `HOOKS_S` after its last task.
 DRAIN_S = 10.0
 HOOKS_S = 2.0  # at shutdown, stop hooks also get this long after the grace period

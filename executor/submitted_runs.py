@@ -1,6 +1,6 @@
 """Implements `Executor.submit`: runs a function as a task, and passes its outcome to a future.
 
-The executor takes work in two ways. `Executor.offer` takes ready-made tasks and reports their outcomes to callbacks.
+The executor has two entry points. `Executor.offer` takes ready-made tasks and reports their outcomes to callbacks.
 `Executor.submit` takes a function and returns a future. Both kinds of task go through the same main loop, which
 identifies a task by its `seq` number. Submitted functions get negative numbers, so that their outcomes can be picked
 out and passed to their futures.

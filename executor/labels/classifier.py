@@ -309,7 +309,7 @@ class Classifier:
     def _count_quick_runs(self, samples: Sequence[Sample]) -> None:
         """Move a coroutine back into the event loop after enough consecutive runs that would not have blocked it.
 
-        Steps are not measured outside the loop, so the CPU time of the whole run stands in for its longest step.
+        Steps are not measured outside the loop, so the CPU time of the whole run is used as its longest step.
         """
         for sample in samples:
             self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= SLOW_STEP_S else 0

@@ -70,7 +70,7 @@ class Record(NamedTuple):
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the task was in flight during so many node deaths that it may be their cause."""
+        """Whether the task may be killing its nodes, because it was in flight during `SUSPECT_DEATHS` node deaths."""
         return self.deaths >= SUSPECT_DEATHS
 
     @property

@@ -35,7 +35,7 @@ class OwnedLog:
     Attributes:
         id: The pair (topic, partition number).
         partition: The same pair plus a serial number, which is new each time the partition is opened. Events carry
-            this value, so that an event from before a reopening can be told from a current one.
+            this value, so that an event from before a reopening can be recognized as outdated.
         position: The next offset to scan.
         unverified_offset: The offset at which the first fetch starts. This is normally `position - 1`: the scanner
             reads that record again to verify that Kafka has not truncated the partition, and then sets this to None.
