@@ -15,7 +15,7 @@ from quorate.cluster.engine.life.ledger_calls import Operation
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import ClaimKind
 
-Place = tuple[str, int, int]  # topic, partition, offset
+RecordPosition = tuple[str, int, int]  # topic, partition, offset
 
 
 @dataclass(slots=True, kw_only=True)
@@ -24,7 +24,7 @@ class Marked:
 
     point: str
     key: int
-    places: set[Place]
+    places: set[RecordPosition]
 
     @property
     def record_key(self) -> bytes:
@@ -47,7 +47,7 @@ QUEUES: Final = "quorate.cluster.engine.dispatch.task_queues:TaskQueues"
 READ: Final = f"{QUEUES}._admit"  # called on the owner, and on a borrower too
 
 
-def places_read(marked: Marked, _flow: Any, records: Any) -> Iterable[Place]:
+def places_read(marked: Marked, _flow: Any, records: Any) -> Iterable[RecordPosition]:
     """Yield the positions of the marked task among these records."""
     for key, offset in zip(records.keys, records.offsets, strict=True):
         if key == marked.record_key:

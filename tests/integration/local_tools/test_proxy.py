@@ -268,10 +268,10 @@ def test_a_stopped_reader_fills_bounded_buffers_and_loses_nothing(world: World) 
     assert got == sent
 
 
-WAYS = (Direction.TO_PEERS, Direction.FROM_PEERS, Direction.TO_KAFKA, Direction.FROM_KAFKA)
+DIRECTIONS = (Direction.TO_PEERS, Direction.FROM_PEERS, Direction.TO_KAFKA, Direction.FROM_KAFKA)
 
 
-@pytest.mark.parametrize("cut", [*WAYS, Direction.PEERS, Direction.KAFKA, Direction.ALL], ids=str)
+@pytest.mark.parametrize("cut", [*DIRECTIONS, Direction.PEERS, Direction.KAFKA, Direction.ALL], ids=str)
 def test_a_network_cut_affects_only_the_named_directions(cut: Direction) -> None:
     # Given two nodes with their own Kafka proxies, and connections from the first to its peer and to Kafka
     listening = free_addresses(4)
@@ -300,12 +300,12 @@ def test_a_network_cut_affects_only_the_named_directions(cut: Direction) -> None
             sender.sendall(b"word")
 
         # Then nothing arrives in those directions until they are healed
-        for way in WAYS:
-            (expect_silence if way in cut else expect_word)(ends[way][1])
+        for direction in DIRECTIONS:
+            (expect_silence if direction in cut else expect_word)(ends[direction][1])
         network.heal()
-        for way in WAYS:
-            if way in cut:
-                expect_word(ends[way][1])
+        for direction in DIRECTIONS:
+            if direction in cut:
+                expect_word(ends[direction][1])
 
         # And a reset ends all connections of the node
         network.reset(["a"])

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 LEASE = 7
 SOON_S = LEASE_MARGIN_S + 0.7
 FAR_S = 600.0
-WAYS = [(Form.PROCESS, ""), (Form.PROCESS, "async_"), (Form.THREADS, ""), (Form.LOOP, "async_")]
+FORMS_AND_PREFIXES = [(Form.PROCESS, ""), (Form.PROCESS, "async_"), (Form.THREADS, ""), (Form.LOOP, "async_")]
 
 Start = Callable[..., Runner]
 
@@ -43,7 +43,7 @@ def live_until(runner: Runner, at_s: float) -> None:
         runner.await_message("beat", after=len(runner.messages))
 
 
-@pytest.mark.parametrize(("form", "prefix"), WAYS)
+@pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
 def test_a_task_starts_only_under_a_held_and_unexpired_lease(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
@@ -81,7 +81,7 @@ def test_the_lease_is_checked_after_the_import(start_runner: Start, tmp_path: Pa
     assert not (tmp_path / "acted").exists()
 
 
-@pytest.mark.parametrize(("form", "prefix"), WAYS)
+@pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
 def test_a_worker_exits_before_the_lease_of_its_task_expires(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
@@ -96,7 +96,7 @@ def test_a_worker_exits_before_the_lease_of_its_task_expires(
     assert number not in runner.ended
 
 
-@pytest.mark.parametrize(("form", "prefix"), WAYS)
+@pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
 def test_a_worker_exits_when_the_lease_is_replaced(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
@@ -117,7 +117,7 @@ def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runne
     assert time.monotonic() < expiry_s
 
 
-@pytest.mark.parametrize(("form", "prefix"), WAYS)
+@pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
 def test_a_task_without_a_lease_is_unaffected_by_earlier_leased_tasks(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
@@ -132,7 +132,7 @@ def test_a_task_without_a_lease_is_unaffected_by_earlier_leased_tasks(
     assert runner.outcome(number)[0] == "done"
 
 
-@pytest.mark.parametrize(("form", "prefix"), WAYS)
+@pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
 def test_a_task_keeps_running_while_its_lease_is_renewed(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
@@ -159,7 +159,7 @@ def test_an_abandoned_task_that_outlives_its_lease_ends_the_worker(
     (tmp_path / "end").touch()  # lets its subprocess exit
 
 
-@pytest.mark.parametrize(("form", "prefix"), WAYS)
+@pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
 def test_an_expired_task_does_not_start(start_runner: Start, form: Form, prefix: str) -> None:
     runner = start_runner(form)
     runner.await_message("hello")
