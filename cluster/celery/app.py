@@ -8,6 +8,9 @@
 
 A node runs the tasks of the modules that it loads: `quorate node --handlers shop.tasks`. To that end, each
 Celery task is declared as a *handler*, which is Quorate's term for a function that runs tasks.
+
+Libraries such as django-celery-beat import `celery` themselves. They work with Quorate only if the process has the
+*import alias*, which makes `import celery` resolve to `quorate.celery` instead of the original Celery.
 """
 
 from __future__ import annotations
@@ -53,16 +56,22 @@ class ScheduleChanges(NamedTuple):
 
 
 class _TaskClass:
-    """Implements `app.Task`. A class that is given by name is imported on first use."""
+    """The descriptor behind `app.Task`, the base class of an application's tasks.
+
+    `app.task_cls` stores the base class as the user gave it: a class, or the name of one. Reading `app.Task` always
+    returns a class, importing it if necessary.
+    """
 
     def __get__(self, app: Celery | None, owner: type | None = None) -> type[BaseTask]:
         configured = BaseTask if app is None else app.task_cls
-        found: type[BaseTask] = discovery.object_named(configured) if isinstance(configured, str) else configured
-        return found
+        base: type[BaseTask] = discovery.object_named(configured) if isinstance(configured, str) else configured
+        return base
 
     def __set__(self, app: Celery, task_type: type[BaseTask]) -> None:
         app.task_cls = task_type
-        for rebuild in app._rebuild_by_name.values():  # Celery creates tasks lazily, so earlier ones get the class too
+        # The original Celery creates tasks lazily, so tasks that were declared earlier also get the new base class.
+        # Quorate has already created those tasks, and must rebuild them to match.
+        for rebuild in app._rebuild_by_name.values():
             rebuild()
 
 
@@ -180,10 +189,11 @@ class Celery:
             raise Refused(
                 f"two tasks are named {name!r}: {qualified_name(existing)} and {qualified_name(function)}; rename one with name="
             )
-        task_type = task_class(base or self.Task, self, name, function, task_options)
+        # Every task has its own subclass of the base class, with the task's options as class attributes.
+        subclass = task_class(base or self.Task, self, name, function, task_options)
         # `initialize` calls `__init__`. It is a separate step so that `rebuild` can repeat it on the same object.
-        task: BaseTask = object.__new__(task_type)
-        initialize(task, task_type, function)
+        task: BaseTask = object.__new__(subclass)
+        initialize(task, subclass, function)
 
         def rebuild() -> None:
             if base is None:
@@ -241,7 +251,8 @@ class Celery:
         """
         self.load_tasks()
         django_site.run_checks()
-        alias.warn_of_foreign_tasks()
+        alias.warn_of_foreign_tasks()  # tasks declared with the original Celery's `shared_task`, which nodes do not run
+        # `is_used` requires both that the settings name django-celery-beat and that the import alias is installed.
         if self._database_schedules is None and self.main and django_beat.is_used(self):
             self._database_schedules = django_beat.DatabaseSchedules(self, self.main)
 
@@ -288,8 +299,12 @@ class Celery:
         With django-celery-beat, the entries are written to the database, and the cluster then follows its rows.
 
         Raises:
-            Refused: The application has no name, a schedule is invalid, or django-celery-beat is in use and this
-                process lacks the import alias, which makes `import celery` resolve to `quorate.celery`.
+            Refused: In any of these cases:
+
+                - The application has no name.
+                - A schedule is invalid.
+                - The settings name django-celery-beat, and the cluster has schedules from its rows, but this process
+                  has not made `import celery` resolve to `quorate.celery` (see `install_alias`).
         """
         prefix = prefix_of(self.main)
         self._finish_loading()
@@ -297,22 +312,26 @@ class Celery:
         periodic = self._collect_periodic_tasks()
         configured = {name: entry_of(name, definition) for name, definition in self.conf.beat_schedule.items()}
         entries = configured | periodic
-        desired = [self._schedule(entry, prefix) for entry in entries.values()]
+        # Translating also validates the entries, so it is done even if they go to the database instead.
+        entry_schedules = [self._schedule(entry, prefix) for entry in entries.values()]
         schedules = self.client.schedules
-        # Only the names are needed, so ask for no upcoming fire times.
+        # `coming=0` omits each schedule's upcoming fire times, because only the names are needed.
         existing = [view.name for view in schedules.list(coming=0) if view.name.startswith(prefix)]
         if (database := self._database_schedules) is not None:
             database.store(entries.values(), str(self.timezone))
-            # Only one schedule is stored here. It runs a task that creates and removes a schedule per database row.
+            # This method gives the cluster only `sync_schedule`, whose task keeps one schedule per database row. That
+            # task also removes the rows' schedules, so leave them out of `existing`.
             desired = [database.sync_schedule]
             existing = [name for name in existing if not name.startswith(database.prefix)]
         elif django_beat.is_configured(self) and any(
             name.startswith(prefix + django_beat.ROW_PREFIX) for name in existing
         ):
-            # The cluster has schedules from database rows, but this process cannot use django-celery-beat.
+            # The settings name django-celery-beat, yet `database` is None, so this process lacks the import alias.
             raise Refused(f"the schedules from the database would be removed, because {django_beat.NEEDS_ALIAS}")
+        else:
+            desired = entry_schedules
         removed = sorted(set(existing) - {schedule.name for schedule in desired})
-        # `add_made` stores the schedule, and returns whether it was new or different.
+        # `add_made` stores a ready-made `Schedule` in the cluster, and returns whether it was new or different.
         changed = [schedule.name for schedule in desired if schedules.add_made(schedule, replace=True)]
         for name in removed:
             schedules.remove(name)
@@ -339,7 +358,7 @@ class Celery:
         for option in ("countdown", "eta", "headers", "ignore_result"):
             if entry.options.get(option) is not None:
                 warn_once(f"schedule {entry.name!r}: the option {option} is ignored")
-        # A task is not batchable if the application has overridden its `apply_async`.
+        # `is_batchable` serves here only to detect that the application has overridden the task's `apply_async`.
         if task is not None and not is_batchable(task):
             warn_once(f"schedule {entry.name!r}: the cluster submits scheduled tasks without calling your apply_async")
         is_json = uses_json(self, entry.options.get("serializer") or (task and task.serializer))

@@ -1,11 +1,17 @@
 """Gathers the facts for `quorate explain`, which tells a user why a task has not run yet or ran twice.
 
-No single component knows why a task is waiting, so `Explanations.explain` collects the facts in steps. Each `_with_*`
-method returns the facts with more fields filled in.
+A task passes through these stages, in order:
+
+- It waits in Kafka: in a delay topic if it is not due yet, and then in the task topic.
+- It is *dispatched* to a node, which keeps its record in memory from then on.
+- It is queued in that node's executor until a worker is free.
+- It runs.
+
+No single component sees every stage, so `Explanations.explain` collects the facts in steps. Each `_with_*` method
+returns the facts with more fields filled in.
 
 1. Look up the task's status.
-2. Find its *envelope*, the decoded Kafka record. This node has it in memory if the task is in flight here. Otherwise,
-   search the delay topics, where tasks wait until they are due, and then the task topic.
+2. Find its *envelope*, the decoded Kafka record. If the task is not dispatched to this node, search Kafka.
 3. Read the task's earlier runs from the history.
 4. Add the pauses and limits that apply to it, and the load of its *lane*, a class of tasks with similar cost such as
    `cpu-short`.
@@ -54,7 +60,7 @@ class Explanations:
         name: This node's name.
         ledger: This node's access to the state that Raft replicates.
         executor: Runs this node's tasks.
-        flow: Has the envelopes of the tasks in flight on this node.
+        flow: Has the envelopes of the tasks that are dispatched to this node.
         tasks: Looks up the status of tasks.
         delays: Searches the delay topics.
         stored: Searches the task topic.
@@ -63,7 +69,7 @@ class Explanations:
         others: Has the status that each node has recently broadcast.
         orders: Lists the tasks of each order key (see `_with_order`).
         limits: Returns the operators' current pauses, purges and limits.
-        lane_for: Returns the lane of a handler and kind.
+        lane_for: Returns the lane for a handler and a task's `kind`, an optional name for a subset of its tasks.
     """
 
     def __init__(
@@ -107,7 +113,7 @@ class Explanations:
             facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
         facts = self._with_limits(replace(facts, runs=runs))
         # The status says "running" even while the task is still queued in the executor.
-        waits_here = facts.in_executor is not None and facts.in_executor.running_s is None
+        is_queued_in_executor = facts.in_executor is not None and facts.in_executor.running_s is None
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(
@@ -115,7 +121,7 @@ class Explanations:
         )
         view = ExplainView(
             key=key,
-            state=TaskState.WAITING.value if waits_here else status.state.value,
+            state=TaskState.WAITING.value if is_queued_in_executor else status.state.value,
             handler=facts.handler,
             submitted_ms=facts.submitted_ms,
             whys=explain(facts, utc_offset_s),
@@ -128,17 +134,14 @@ class Explanations:
         """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
         envelope = self._flow.envelope(status.key)
-        if envelope is None:  # the task is not in flight on this node
+        if envelope is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
-        if status.state is not TaskState.RUNNING:
-            return self._with_queue(facts, envelope, has_tenant=False)
-        in_executor = self._executor.place(status.key, envelope.handler, envelope.kind)  # queued there, or running
+        if status.state is not TaskState.RUNNING:  # dispatched to this node, but not in its executor
+            return self._with_backlog(facts, envelope, has_tenant=False)
+        # `place` only reads: it returns the task's place in the executor, which is either queued or running.
+        place = self._executor.place(status.key, envelope.handler, envelope.kind)
         return replace(
-            facts,
-            handler=envelope.handler,
-            submitted_ms=envelope.submitted_ms,
-            envelope=envelope,
-            in_executor=in_executor,
+            facts, handler=envelope.handler, submitted_ms=envelope.submitted_ms, envelope=envelope, in_executor=place
         )
 
     def _with_record_from_kafka(self, facts: TaskFacts, deadline: float) -> TaskFacts:
@@ -155,7 +158,7 @@ class Explanations:
             )
         if status.due_ms > facts.now_ms:  # not due, so there is no need to search the task topic
             return facts
-        # Each retry has its own record, whose `Envelope.after` is the number of attempts that failed before it.
+        # Each retry has its own record, and `Envelope.after` is a count: 2 means "run after 2 failed attempts".
         failed_attempts = status.attempt if status.state is TaskState.RETRYING else 0
         try:
             found, is_complete = self._stored.find({status.key: failed_attempts}, max(0.1, deadline - time.monotonic()))
@@ -172,7 +175,7 @@ class Explanations:
             )
         queue, envelope = stored
         facts = self._with_order(facts, envelope.order, deadline)
-        return self._with_queue(facts, envelope, has_tenant=bool(queue.tenant))
+        return self._with_backlog(facts, envelope, has_tenant=bool(queue.tenant))
 
     def _find_delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
         """Return the due time and the envelope of a task's newest record in the delay topics, or 0 and None."""
@@ -182,8 +185,12 @@ class Explanations:
                 return record.due_ms, decode_envelope(record.value)
         return 0, None
 
-    def _with_queue(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
-        """Add the lane, the backlog and the handler's load for a task that is waiting to start."""
+    def _with_backlog(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
+        """Add the lane, its backlog and the handler's load, for a task that is not in the executor.
+
+        `has_tenant` is whether the task is known to have a tenant ID, which usually names a customer. Only then is the
+        handler's concurrency limit per tenant added.
+        """
         handler = envelope.handler
         lane = self._lane_for(handler, envelope.kind).value
         has_handler = handler in self._executor.handlers
@@ -195,7 +202,7 @@ class Explanations:
             lane=lane,
             backlog=self._submits.backlog(lane),
             tenant_limit=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
-            # `place` also reports the handler's running tasks and concurrency limit, even for an undispatched task.
+            # A place includes the handler's running tasks and concurrency limit, even if the executor lacks the task.
             local_handler_load=self._executor.place(facts.status.key, handler, envelope.kind) if has_handler else None,
             dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
@@ -205,8 +212,8 @@ class Explanations:
 
         Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
         """
-        # The table stores a key as a negative number until its record is confirmed to be in Kafka. Count those too.
-        unfinished = [abs(key) for key in self._orders.keys_of(order).unfinished(self._ledger.executed)]
+        # `_orders` lists task 12 as -12 until the task's record is confirmed to be in Kafka. Count such tasks too.
+        unfinished = [abs(task_id) for task_id in self._orders.keys_of(order).unfinished(self._ledger.executed)]
         if facts.status.key not in unfinished[1:]:
             return facts
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))
@@ -217,17 +224,17 @@ class Explanations:
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         subjects = (f"handler:{handler}", f"lane:{lane}")
-        executor_report = facts.in_executor or facts.local_handler_load
-        if executor_report is not None and executor_report.lane is not None:
-            lane = executor_report.lane  # more current than `lane_for`, which learns only from finished runs
+        place = facts.in_executor or facts.local_handler_load  # both fields hold a result of `Executor.place`
+        if place is not None and place.lane is not None:
+            lane = place.lane  # more current than `lane_for`, which learns only from finished runs
         # A task is *in doubt* if it is unknown whether an attempt took effect, and an operator must decide.
         doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
-        # Keyed by "total:HANDLER" for concurrency, and by "rate:HANDLER" for rate limits.
+        # The cluster-wide limits, such as {"total:resize": 8, "rate:resize": 60}: 8 concurrently, 60 starts per minute.
         cluster_limits = totals_of(limits)
         return replace(
             facts,
-            paused=_changes_for(limits.paused.values(), subjects),
-            purged=_changes_for(limits.purged.values(), subjects),
+            paused=_commands_about(limits.paused.values(), subjects),
+            purged=_commands_about(limits.purged.values(), subjects),
             is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
             longest_running=next(
                 (task for task in self._executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
@@ -259,5 +266,6 @@ class Explanations:
             return ()
 
 
-def _changes_for(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:
+def _commands_about(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:
+    """Return the operators' commands, such as pauses, that name one of `subjects`, such as "lane:cpu-short"."""
     return [change for change in changes if str(change.subject) in subjects]
