@@ -1,4 +1,4 @@
-"""Claims, as the table of claims in docs/develop/consensus.md has them; the whole table is in tests/property/test_ledger_twin.py."""
+"""Claims, as docs/develop/consensus.md specifies them. tests/property/consensus/test_ledger_twin.py covers the whole table."""
 
 from __future__ import annotations
 

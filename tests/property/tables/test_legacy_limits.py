@@ -19,8 +19,8 @@ from quorate.cluster.engine.tables.limits import SUBJECTS_MAX, LimitsState, chan
 from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.consensus import CommandRefused
 from tests.chaos.upgrades.versioned_node import unpack_release
-from tests.property import released_limits
-from tests.property.released_limits import replay
+from tests.property.tables import released_limits
+from tests.property.tables.released_limits import replay
 
 pytestmark = pytest.mark.unit
 

@@ -24,7 +24,7 @@ from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.owner_record import owner_of
 from quorate.executor.retries import MISFIT
-from tests.property.damage import SEEDED, spliced, wrong_fields
+from tests.property.parsers.damage import SEEDED, spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 

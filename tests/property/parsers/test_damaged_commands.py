@@ -21,7 +21,7 @@ from quorate.cluster.engine.tables.cluster_version import switch_command
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus.ledger.commands import Entry, NewerEntry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import HEAD, LedgerMachine
-from tests.property.damage import SEEDED, spliced, wrong_fields
+from tests.property.parsers.damage import SEEDED, spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 

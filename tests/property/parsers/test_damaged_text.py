@@ -20,7 +20,7 @@ from quorate.cluster.values.formats.checkpoint import parse_pointer
 from quorate.cluster.values.settings import read_settings
 from quorate.cluster.values.timing import read_moment
 from quorate.executor.handlers.http_service import parse_retry_after
-from tests.property.damage import SEEDED, spliced, wrong_fields, wrong_text
+from tests.property.parsers.damage import SEEDED, spliced, wrong_fields, wrong_text
 
 pytestmark = pytest.mark.unit
 
