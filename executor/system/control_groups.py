@@ -6,6 +6,7 @@ limits of parent groups apply too, but inside a container usually only the proce
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -42,7 +43,8 @@ class ControlGroups:
     def __init__(self, proc: Path = PROC) -> None:
         try:
             groups = (proc / "cgroup").read_text().splitlines()
-            mounts = (proc / "mountinfo").read_text().splitlines()
+            # A mount point can contain any bytes. The kernel escapes only space, tab, newline and backslash.
+            mounts = [os.fsdecode(line) for line in (proc / "mountinfo").read_bytes().split(b"\n") if line]
         except OSError:
             groups = mounts = []
         # Each line is "ID:CONTROLLERS:PATH", where PATH is this process's group. In v2, CONTROLLERS is empty, so the
@@ -105,8 +107,8 @@ def _parse_mount(line: str) -> tuple[frozenset[str], str, Path]:
     For cgroup v2 the only controller is "". Other file systems have no controllers.
     """
     before, _, after = line.partition(" - ")
-    root, mount_point = before.split()[3:5]
-    kind, _, options = after.split(maxsplit=2)
+    root, mount_point = before.split(" ")[3:5]
+    kind, _, options = after.split(" ", 2)  # the second field, the source, can be empty
     controllers = {"cgroup": frozenset(options.split(",")), "cgroup2": frozenset({""})}.get(kind, frozenset())
     # The kernel writes spaces and other special characters as octal escapes.
     unescaped = re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), mount_point)
