@@ -240,6 +240,8 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         parsed["unsure"] = tuple(parsed.get("unsure", ()))
         parsed["trace"] = valid_trace(parsed.get("trace"))
         parsed["metadata"] = b64decode(parsed.get("metadata", ""), validate=True)
-    except (TypeError, ValueError):
+    except (TypeError, ValueError, RecursionError):
         return None
-    return parsed if all(isinstance(parsed.get(name, 0), int) for name in ("at_ms", "expires_ms")) else None
+    times = parsed.get("at_ms", 0), parsed.get("expires_ms", 0)
+    has_valid_times = all(isinstance(time_ms, int) and time_ms.bit_length() <= 64 for time_ms in times)
+    return parsed if has_valid_times and isinstance(parsed.get("order_key", ""), str) else None
