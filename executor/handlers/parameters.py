@@ -103,5 +103,5 @@ def _parse(text: str) -> inspect.Signature | None:
                 # Parameters after `*args` are keyword-only.
                 kind = inspect.Parameter.KEYWORD_ONLY if own_kind is inspect.Parameter.VAR_POSITIONAL else kind
         return inspect.Signature(parameters)
-    except ValueError:
+    except (ValueError, IndexError):  # `inspect.Parameter` raises `IndexError` for an empty name
         return None
