@@ -223,6 +223,6 @@ def _decode_body(content_type: str, body: bytes) -> Any:
     if kind == "application/json" or kind.endswith("+json"):
         try:
             return json.loads(body)
-        except ValueError:
+        except (ValueError, RecursionError):
             return body.decode("utf-8", "replace")
     return body.decode("utf-8", "replace") if kind.startswith("text/") else body
