@@ -21,6 +21,7 @@ from quorate.cluster.values.errors import Refused, TaskDead
 from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
+from tests.integration.limits.test_steering import await_limit
 from tests.integration.web.page_browser import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
@@ -36,7 +37,8 @@ class ClusterHarness:
         prefix = f"t{uuid.uuid4().hex[:12]}"
         self.kafka, self.prefix = kafka, prefix
         self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix)
-        self.client = Client(",".join(node["api"] for node in self.cluster.up()["nodes"]))
+        self.apis = [node["api"] for node in self.cluster.up()["nodes"]]
+        self.client = Client(",".join(self.apis))
         self.file = folder / "runs"
         self.file.touch()
 
@@ -131,16 +133,18 @@ def test_a_unique_value_and_a_guarantee_hold_for_delayed_tasks(harness: ClusterH
 
 
 def test_an_expired_task_never_starts(harness: ClusterHarness) -> None:
-    # Given: work that takes longer than the tasks behind it may wait
+    # Given a pause that outlasts the expiry. A backlog would not do, because tasks start only roughly in submit order.
     file = str(harness.file)
-    harness.client.pause("handler:note")  # so that none of the work is done before they are queued
-    harness.client.submit_many("note", [(file, 0.05)] * 40)
+    harness.client.pause("handler:note")
+    await_limit(harness.apis, "handler:note")
     late = [
         harness.client.submit("note", file, 0, expires_s=0.3),
         harness.client.submit("note", file, 0, expires_s=0.3, delay_s=0.1, when_due="requeue"),
         harness.client.submit("note", file, 0, expires_s=0.3, guarantee=Guarantee.AT_MOST_ONCE),
     ]
     timely = harness.client.submit("note", file, 0, expires_s=3600)
+    expired_at = time.time() + 0.5
+    until(lambda: time.time() > expired_at, "the expiry times have passed")
     harness.client.resume("handler:note")
     # Then
     harness.begun(timely)
@@ -150,6 +154,14 @@ def test_an_expired_task_never_starts(harness: ClusterHarness) -> None:
     assert not harness.runs().keys() & set(keys)
     with pytest.raises(TaskDead, match="expired"):
         late[0].result()
+
+
+def test_tasks_expire_while_they_wait_for_a_worker(harness: ClusterHarness) -> None:
+    tasks = harness.client.submit_many("note", [(str(harness.file), 0.5)] * 200, expires_s=0.3)
+    harness.client.wait(tasks.keys, WITHIN_S)
+    expired = {status.key for status in harness.client.statuses(tasks.keys) if status.state is TaskState.EXPIRED}
+    assert len(expired) > 100, "each worker can start only one of them in time"
+    assert expired == set(tasks.keys) - harness.runs().keys()
 
 
 @pytest.mark.slow
