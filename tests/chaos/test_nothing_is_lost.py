@@ -21,6 +21,7 @@ from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.log.topics import dead_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import NodeView
+from tests.waiting import leader_of
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(180)]
 
@@ -106,15 +107,6 @@ class Gates:
     def __exit__(self, *_: object) -> None:
         for pipe in self._pipes.values():
             os.close(pipe)
-
-
-def leader_of(client: Client, timeout_s: float = 30.0) -> NodeView:
-    """Return the leader, waiting for it if an election is in progress."""
-    deadline = time.monotonic() + timeout_s
-    while not (leaders := [view for view in client.nodes() if view.is_leader]):
-        assert time.monotonic() < deadline, f"no leader after {timeout_s:g} s"
-        time.sleep(0.05)
-    return max(leaders, key=lambda view: view.term)
 
 
 def await_executed(client: Client, keys: list[int], share: float) -> None:

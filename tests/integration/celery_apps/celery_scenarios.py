@@ -13,7 +13,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from decimal import Decimal
@@ -21,6 +20,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 from uuid import UUID
+
+from tests.waiting import until
 
 WITHIN_S = 60.0
 
@@ -355,13 +356,6 @@ def celery_worker(folder: Path) -> Iterator[Any]:
         os.killpg(worker.pid, signal.SIGKILL)
         worker.wait()
         tasks.app.close()
-
-
-def until(is_so: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
-        time.sleep(0.02)
 
 
 def get(result: Any, **options: object) -> Any:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ from quorate.celery import AsyncResult, SoftTimeLimitExceeded, TaskRevokedError
 from quorate.cluster.cli.main import app as commands
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.celery_apps import celery_shop as shop
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -39,13 +40,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Lo
         shop.app.close()
         shop.app.conf.broker_url = None
         made.down()
-
-
-def until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
-        time.sleep(0.05)
 
 
 def test_get_returns_the_task_result(cluster: LocalCluster) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import uuid
 from collections.abc import Callable
 from pathlib import Path
@@ -14,6 +13,7 @@ from quorate.executor import Form, decode_value
 from quorate.executor.handlers.guarantee import check_name
 from tests.integration.checks.postgres_server import PostgresServer
 from tests.integration.runners.runner_driver import Runner
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -25,13 +25,6 @@ CALLS = [
     (Form.THREADS, "async_query"),
     (Form.LOOP, "async_query"),
 ]
-
-
-def until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 20
-    while not is_so():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.01)
 
 
 class Site:

@@ -22,7 +22,7 @@ from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 from tests.integration.limits.test_steering import await_limit
-from tests.integration.web.page_browser import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

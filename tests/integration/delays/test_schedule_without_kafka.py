@@ -12,7 +12,7 @@ from quorate.cluster.node.delays.scheduler import Scheduler
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.executor import Guarantee, Handler
 from tests.integration.delays.test_paused_schedule import harness  # noqa: F401
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

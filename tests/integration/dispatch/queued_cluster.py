@@ -19,7 +19,8 @@ from quorate.executor import encode_arguments
 from tests.integration.dispatch import queued_handlers
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.integration.limits.test_steering import owned, until
+from tests.integration.limits.test_steering import owned
+from tests.waiting import until
 
 WITHIN_S = 60.0
 VOTERS = ("node1", "node2", "node3")

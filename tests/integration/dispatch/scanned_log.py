@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import threading
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import closing
 from typing import Any, TypeVar
 from unittest.mock import patch
@@ -21,6 +20,7 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, Leaving, LogEvent, Opened, Progress, Reread, Scanned
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
+from tests.waiting import until
 
 WITHIN_S = 30.0
 STEP_S = 20.0  # replaces the scanner's short timeouts for steps that must succeed
@@ -28,15 +28,6 @@ QUEUE = QueueId("works")
 GRANT = Grant(1, is_clean=True)
 
 Value = TypeVar("Value")
-
-
-def until(look: Callable[[], Value]) -> Value:
-    """Return the first true result."""
-    deadline = time.monotonic() + WITHIN_S
-    while not (found := look()):
-        assert time.monotonic() < deadline, "the condition did not become true in time"
-        time.sleep(0.005)
-    return found
 
 
 def store(kafka: str, topic: str, keys: Iterable[int], number: int = 0, value: bytes = b"body") -> None:

@@ -15,7 +15,8 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.integration.limits.test_steering import await_limit, until
+from tests.integration.limits.test_steering import await_limit
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

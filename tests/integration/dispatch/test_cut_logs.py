@@ -16,7 +16,8 @@ from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
 from quorate.cluster.values.log.log_events import Closed, Opened, Progress
 from quorate.cluster.values.log.topics import tasks_topic
 from tests.integration.delays.test_delayer import DelayerHarness
-from tests.integration.dispatch.scanned_log import QUEUE, ScannedLog, committed, store, until
+from tests.integration.dispatch.scanned_log import QUEUE, ScannedLog, committed, store
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

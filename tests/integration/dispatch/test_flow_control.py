@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask, TaskState
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 
@@ -64,13 +64,6 @@ def submit(node: Node, handler: str, count: int, *args: object, priority: str = 
     return keys
 
 
-def await_true(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, "it did not come true in time"
-        time.sleep(0.01)
-
-
 def lines(file: Path) -> list[str]:
     return file.read_text().splitlines() if file.exists() else []
 
@@ -79,7 +72,7 @@ def test_a_full_lane_does_not_stall_other_lanes(node: Node, tmp_path: Path) -> N
     # Given a lane that is full because all its tasks are blocked
     go = tmp_path / "go"
     held = submit(node, "hold", 1500, str(go))
-    await_true(lambda: any(lane.running for lane in node.view().lanes if lane.lane == "cpu-long"))
+    until(lambda: any(lane.running for lane in node.view().lanes if lane.lane == "cpu-long"))
     # When there is work for another lane
     quick = submit(node, "note", 200, str(tmp_path / "notes"), "quick")
     # Then it runs, while nothing of the full lane has ended
@@ -94,12 +87,12 @@ def test_a_high_priority_task_overtakes_queued_low_priority_tasks(node: Node, tm
     # Given about 12 seconds of low-priority tasks
     notes = tmp_path / "notes"
     low = submit(node, "note_slowly", 5000, str(notes), "low", priority="low")
-    await_true(lambda: len(lines(notes)) > 50)
+    until(lambda: len(lines(notes)) > 50)
     # When a high-priority task arrives
     submit(node, "note", 1, str(notes), "high", priority="high")
     before = len(lines(notes))
     # Then it runs soon, although all the others have already been read
-    await_true(lambda: "high" in lines(notes))
+    until(lambda: "high" in lines(notes))
     assert lines(notes).index("high") - before < len(low) / 4
 
 
@@ -108,7 +101,7 @@ def test_a_task_runs_in_its_handlers_current_lane_when_the_lane_in_its_record_is
 ) -> None:
     notes, go = tmp_path / "notes", tmp_path / "go"
     held = submit(node, "hold", 100, str(go))
-    await_true(lambda: any(lane.running for lane in node.view().lanes if lane.lane == "cpu-long"))
+    until(lambda: any(lane.running for lane in node.view().lanes if lane.lane == "cpu-long"))
     (key,) = node.reserve(1, timeout_s=WITHIN_S)
     value = task_record(Envelope(handler="note_io", arguments=encode_arguments((str(notes), "ran"), {})), "cpu-long")
     producer = TaskProducer(kafka, acks="all", name="test")

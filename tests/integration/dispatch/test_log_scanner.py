@@ -23,7 +23,8 @@ from quorate.cluster.values.log.log_events import Closed, Fetched, Opened, Progr
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import UNREADABLE
 from quorate.cluster.values.log.topics import tasks_topic
-from tests.integration.dispatch.scanned_log import GRANT, QUEUE, WITHIN_S, ScannedLog, commit, committed, store, until
+from tests.integration.dispatch.scanned_log import GRANT, QUEUE, WITHIN_S, ScannedLog, commit, committed, store
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

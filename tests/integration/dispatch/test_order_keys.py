@@ -21,7 +21,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from tests.integration.dispatch import ordered_handlers
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.partition_keeper import PartitionKeeper
 from quorate.cluster.values.log.ownership import Grant
 from quorate.consensus import KeyService
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -53,13 +53,6 @@ class Member:
     def stop(self) -> None:
         self.keeper.stop()
         self.keys.stop()
-
-
-def until(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, "the condition did not become true in time"
-        time.sleep(0.005)
 
 
 def await_shares(members: Sequence[Member]) -> None:

@@ -22,7 +22,7 @@ from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.queued_cluster import CACHE_MB, VOTERS, WITHIN_S, QueuedCluster
 from tests.integration.dispatch.scanned_log import committed
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

@@ -13,7 +13,7 @@ import pytest
 from quorate.cluster.engine.dispatch.lender import INLINE_BYTES_MAX
 from quorate.cluster.values.log.topics import PARTITIONS
 from tests.integration.dispatch.queued_cluster import WITHIN_S, QueuedCluster
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -19,18 +19,12 @@ from quorate.cluster.values.views import DeadFilter
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member, reborn
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
 HANDLERS = ("tests.integration.failed_tasks.doubted_handlers",)
 WITHIN_S = 60.0
-
-
-def until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
-        time.sleep(0.05)
 
 
 class ClusterHarness:

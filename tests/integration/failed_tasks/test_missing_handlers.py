@@ -14,7 +14,8 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits import steered_handlers
-from tests.integration.limits.test_steering import await_limit, codes, until
+from tests.integration.limits.test_steering import await_limit, codes
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -25,19 +25,13 @@ from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 30.0
 FAR_MS = 10**14
-
-
-def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
-        time.sleep(0.05)
 
 
 class ClusterHarness:

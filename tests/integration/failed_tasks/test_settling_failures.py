@@ -6,9 +6,8 @@ import os
 import subprocess
 import sys
 import threading
-import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.operator_conversation import DEAD_TASKS_PER_CALL
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
+from tests.waiting import leader_of, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -25,13 +25,6 @@ HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 60.0
 VALUES = 150
 DEAD = 3 * DEAD_TASKS_PER_CALL
-
-
-def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
-        time.sleep(0.01)
 
 
 class Group:
@@ -50,12 +43,9 @@ class Group:
         return Client(",".join(self.apis[first:] + self.apis[:first]), timeout_s=WITHIN_S)
 
     def kill_leader(self) -> None:
-        deadline = time.monotonic() + WITHIN_S
         with self.client() as client:
-            while not (leader := next((view.name for view in client.nodes() if view.is_leader), "")):
-                assert time.monotonic() < deadline, "no leader was elected"
-                time.sleep(0.05)
-        self.cluster.kill(leader)
+            leader = leader_of(client)
+        self.cluster.kill(leader.name)
 
     def ran(self) -> set[int]:
         return {int(file.name) for file in self.effects.iterdir()}

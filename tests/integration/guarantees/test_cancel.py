@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 import uuid
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -24,6 +22,7 @@ from quorate.cluster import (
     WasCancelled,
 )
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -50,14 +49,6 @@ def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Cl
     made = ClusterHarness(tmp_path_factory.mktemp("cancel"), kafka)
     yield made
     made.close()
-
-
-def until(find: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + WITHIN_S
-    while not (found := find()):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-    return found
 
 
 def pause_everywhere(harness: ClusterHarness, subject: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -22,19 +22,13 @@ from quorate.cluster.node.outcomes.result_reader import ResultReader
 from quorate.cluster.values.errors import ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
+from tests.waiting import leader_of, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0
 FAR_S = 3600.0
-
-
-def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
-        time.sleep(0.05)
 
 
 class ClusterHarness:
@@ -49,10 +43,7 @@ class ClusterHarness:
         self.client = Client(",".join(self.apis), timeout_s=WITHIN_S)
 
     def kill_leader(self) -> str:
-        deadline = time.monotonic() + WITHIN_S
-        while (leader := next((view for view in self.client.nodes() if view.is_leader), None)) is None:
-            assert time.monotonic() < deadline, "no leader was elected"
-            time.sleep(0.05)
+        leader = leader_of(self.client)
         self.cluster.kill(leader.name)
         return leader.api
 

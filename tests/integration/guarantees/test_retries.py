@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -14,18 +14,12 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView
 from tests.timing import assert_fast_once
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
 HANDLERS = ("tests.integration.guarantees.retried_handlers",)
 WITHIN_S = 40.0
-
-
-def until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
-        time.sleep(0.05)
 
 
 class ClusterHarness:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 import uuid
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -19,19 +17,13 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
 HANDLERS = ("tests.integration.failed_tasks.doubted_handlers",)
 WITHIN_S = 60.0
 TASKS = 60
-
-
-def until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
-        time.sleep(0.05)
 
 
 def is_alive(pid: int) -> bool:

@@ -19,7 +19,8 @@ from quorate.cluster.values.errors import Refused
 from quorate.consensus import InvalidArgument, KeyService, StoredLedger
 from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX, QUEUED_BYTES_MAX, TICK_BYTES, MessageQueue
 from tests.chaos.upgrades.versioned_node import unpack_release
-from tests.integration.key_service.test_membership import WITHIN_S, eventually
+from tests.integration.key_service.test_membership import WITHIN_S
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 
@@ -93,7 +94,7 @@ class Group:
             assert process.returncode == 0, self.old_log()
 
     def await_switch(self) -> None:
-        eventually(lambda: all(member.upgrade.is_switched for member in self.new.values()))
+        until(lambda: all(member.upgrade.is_switched for member in self.new.values()))
 
 
 @pytest.fixture
@@ -111,7 +112,7 @@ def test_a_cluster_without_old_topics_does_not_wait_for_an_absent_node_and_keeps
     members = [group.start(address, may_have_old_nodes=False) for address in (a, b)]
     for member in members:
         member.keys.wait_ready(WITHIN_S)
-    eventually(lambda: members[0].upgrade.waits_for() == (c,))
+    until(lambda: members[0].upgrade.waits_for() == (c,))
     group.stop(c)
     assert all(member.upgrade.writes_task_log() for member in members)
     group.await_switch()
@@ -134,18 +135,18 @@ def test_the_switch_waits_for_every_node_and_until_then_a_node_can_go_back(group
     group.start_old(non_voting)
     first, _ = group.start(a), group.start(b)
     group.start_old(c)
-    eventually(lambda: non_voting in first.keys.nodes())
+    until(lambda: non_voting in first.keys.nodes())
     group.stop(c)
     assert first.upgrade.waits_for() == tuple(sorted([c, non_voting]))
 
     third = group.start(c)
-    eventually(lambda: first.upgrade.waits_for() == (non_voting,))
+    until(lambda: first.upgrade.waits_for() == (non_voting,))
     third.keys.wait_ready(WITHIN_S)
-    eventually(lambda: any((group.folder / c).glob("snapshot-0*")))
+    until(lambda: any((group.folder / c).glob("snapshot-0*")))
     session = third.keys.session
     group.stop(c)
     group.start_old(c)
-    eventually(lambda: any(one.node == c and one.open and one.number != session for one in first.keys.sessions()))
+    until(lambda: any(one.node == c and one.open and one.number != session for one in first.keys.sessions()))
     first.keys.send(c, b"an old node would log this as refused")
     assert not first.upgrade.writes_task_log()
 
@@ -163,24 +164,24 @@ def test_after_a_forced_switch_an_old_node_is_refused_by_name_until_it_is_upgrad
     a, b, c, _ = group.addresses
     first, _ = group.start(a), group.start(b)
     group.start_old(c)
-    eventually(lambda: any(one.node == c for one in first.keys.sessions()))
+    until(lambda: any(one.node == c for one in first.keys.sessions()))
     if first.keys.leader() == c:
         with pytest.raises(Refused, match="has not been upgraded"):
             first.upgrade.force(who="test", timeout_s=WITHIN_S)
         group.stop(c)
-        eventually(lambda: first.keys.leader() in (a, b))
+        until(lambda: first.keys.leader() in (a, b))
         group.start_old(c)
-        eventually(lambda: c in first.keys.linked())
+        until(lambda: c in first.keys.linked())
 
     assert first.upgrade.force(who="test", timeout_s=WITHIN_S) == [c]
     group.await_switch()
-    eventually(lambda: f"upgrade {c}" in caplog.text and f"upgrade {c}" in group.old_log())
+    until(lambda: f"upgrade {c}" in caplog.text and f"upgrade {c}" in group.old_log())
     assert c not in first.keys.linked()
 
     group.stop(c)
     upgraded = group.start(c)
     upgraded.keys.wait_ready(WITHIN_S)
-    eventually(lambda: len({member.keys.statistics().state_hash for member in group.new.values()}) == 1)
+    until(lambda: len({member.keys.statistics().state_hash for member in group.new.values()}) == 1)
 
 
 def test_the_switch_cannot_be_forced_without_a_quorum_of_upgraded_voters(group: Group) -> None:
@@ -199,7 +200,7 @@ def test_messages_arrive_in_order_and_a_flood_is_dropped_without_harming_the_gro
 ) -> None:
     a, b, c, non_voting = group.addresses
     first, second, _, third = (group.start(address, may_have_old_nodes=False) for address in group.addresses)
-    eventually(lambda: first.keys.linked() == {b, c, non_voting} and a in second.keys.linked() & third.keys.linked())
+    until(lambda: first.keys.linked() == {b, c, non_voting} and a in second.keys.linked() & third.keys.linked())
     group.await_switch()
     sent = [b"%d" % number for number in range(500)]
     for sender, source, receiver, target in [(first, a, third, non_voting), (third, non_voting, first, a)]:

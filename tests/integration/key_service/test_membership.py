@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ import pytest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.vote_keeper import VoteKeeper
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, Refused
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 WITHIN_S = 30.0
@@ -50,19 +50,12 @@ class Group:
             found[:] = [a for a, s in self.services.items() if s.statistics().is_leader]
             return len(found) == 1
 
-        eventually(one_leads)
+        until(one_leads)
         return found[0]
 
     def agree(self) -> bool:
         """Return whether all replicas have the same state hash and applied index."""
         return len({(s.statistics().state_hash, s.statistics().last_applied) for s in self.services.values()}) == 1
-
-
-def eventually(is_true: Callable[[], bool], within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_true():
-        assert time.monotonic() < deadline, "it did not become true in time"
-        threading.Event().wait(0.02)
 
 
 @pytest.fixture
@@ -85,7 +78,7 @@ def test_a_new_member_catches_up_and_is_still_a_voter_after_a_restart(group: Gro
     keys = first.reserve(2_000)
     for start in range(0, 2_000, 20):
         first.execute(keys[start : start + 20])
-    eventually(lambda: bool(list(group.directory.glob("*/snapshot-0*"))))
+    until(lambda: bool(list(group.directory.glob("*/snapshot-0*"))))
 
     group.start(d, joining=True, peers=[a, b, c])
     assert set(first.add_member(d, timeout_s=WITHIN_S)) == {a, b, c, d}
@@ -144,7 +137,7 @@ def test_a_non_voting_node_replaces_a_lost_voter(group: Group) -> None:
             keeper.update()
         return set(leader.members()) == {a, b, c, d} - {lost}
 
-    eventually(is_replaced)
+    until(is_replaced)
     leader.reserve(1, timeout_s=WITHIN_S)
 
 
@@ -162,7 +155,7 @@ def test_a_removed_node_forces_no_election_and_does_not_count_toward_the_quorum(
     term = staying.statistics().term
 
     removed = group.services[leaving]
-    eventually(lambda: leaving not in removed.members())  # it learns of its removal
+    until(lambda: leaving not in removed.members())  # it learns of its removal
     group.stop(leaving)
     again = group.start(leaving)  # an operator forgot to take it away
     quiet_since = time.monotonic()
@@ -199,7 +192,7 @@ def test_an_unreachable_node_is_not_added(group: Group) -> None:
 
 
 def test_a_leader_that_is_stopped_hands_over_without_an_election_timeout(group: Group) -> None:
-    eventually(group.agree)
+    until(group.agree)
     leader = group.leader()
     term = group.services[leader].statistics().term
     group.stop(leader)
@@ -237,7 +230,7 @@ def test_a_node_with_a_wiped_disk_does_not_count_until_it_has_caught_up(group: G
     group.start(leader)
     for service in group.services.values():
         service.wait_ready(WITHIN_S)
-    eventually(lambda: all(group.services[lost].executed(keys)))
+    until(lambda: all(group.services[lost].executed(keys)))
     group.stop(leader)
     assert group.services[lost].is_executed(keys[0], linearizable=True, timeout_s=WITHIN_S)  # it counts again
 

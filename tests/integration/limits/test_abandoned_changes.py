@@ -8,7 +8,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.rpc.operator_calls import CALLS, request_of
 from quorate.cluster.rpc.quorate_pb2_grpc import QuorateStub
 from quorate.cluster.values.errors import Refused
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 WITHIN_S = 60.0

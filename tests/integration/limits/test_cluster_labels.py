@@ -12,7 +12,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import LabelView
 from tests.integration.dispatch.logged_tasks import logged_tasks
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

@@ -14,7 +14,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.code.labels import ClusterLabels
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Label, Lane, Outcome, Status, Task, encode_arguments
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 WITHIN_S = 15.0

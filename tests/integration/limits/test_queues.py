@@ -28,7 +28,8 @@ from quorate.cluster.values.log.topics import delay_topic
 from quorate.cluster.values.views import QueueView, UnfinishedView
 from quorate.executor import decode_arguments, encode_arguments
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.integration.limits.test_steering import await_limit, until
+from tests.integration.limits.test_steering import await_limit
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 

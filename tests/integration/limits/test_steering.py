@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -21,6 +21,7 @@ from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -32,13 +33,6 @@ WITHIN_S = 40.0
 def codes(client: Client, key: int) -> list[str]:
     """Return the reason codes that `explain` gives for a task."""
     return [why.code for why in client.explain(key).whys]
-
-
-def until(is_so: Callable[[], bool], what: str, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
-        time.sleep(0.05)
 
 
 def await_limit(apis: Collection[str], subject: str, value: int | None = None) -> None:

@@ -10,7 +10,8 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.integration.limits.test_steering import await_limit, codes, until
+from tests.integration.limits.test_steering import await_limit, codes
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 

@@ -16,7 +16,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.errors import Refused
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

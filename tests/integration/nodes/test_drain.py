@@ -17,7 +17,8 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.views import NodeView
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.integration.limits.test_steering import owned, until
+from tests.integration.limits.test_steering import owned
+from tests.waiting import leader_of, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -71,7 +72,7 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     until(lambda: all(len(owned(log)) == PARTITIONS // 3 for log in logs), "the partitions are shared", WITHIN_S)
     long = list(submit_spread(client, "gated", [(str(effects), str(gate))] * LONG_TASKS).keys)
     until(lambda: all((effects / str(key)).exists() for key in long), "all long tasks run", WITHIN_S)
-    leader = next(one for one in client.nodes() if one.is_leader)
+    leader = leader_of(client)
     api = ",".join(one.api for one in client.nodes())
     # When
     told = member(api, "drain", leader.peer, "--timeout", "3")

@@ -17,7 +17,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
-from tests.integration.topics.test_topics_owner import eventually
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 WITHIN_S = 60.0
@@ -126,7 +126,7 @@ def test_member_add_and_member_remove_change_the_group(nodes: Nodes) -> None:
     with Client(nodes.apis[third]) as client:
         client.submit("count_syntax", __file__, str(nodes.folder / "effects.db")).wait(WITHIN_S)
     topic = TopicOwner(nodes.kafka, nodes.prefix)
-    eventually(lambda: (owner := topic.read()) and list(owner.nodes) == left, "the owner record has old addresses")
+    until(lambda: (owner := topic.read()) and list(owner.nodes) == left, "the owner record has old addresses")
     nodes.stop(second)
     nodes.stop(third)
     nodes.start(second, "--peers", founders)

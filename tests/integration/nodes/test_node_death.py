@@ -11,8 +11,8 @@ from bench.workloads.takeover import take_over
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused
-from tests.integration.limits.test_steering import until
 from tests.timing import assert_fast_once
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

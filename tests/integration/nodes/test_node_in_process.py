@@ -20,7 +20,7 @@ from quorate.consensus import ShareRow
 from quorate.consensus.ledger.shares import NAMES_MAX
 from quorate.executor import encode_arguments
 from quorate.executor.errors import HandlerLoadError
-from tests.integration.web.page_browser import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

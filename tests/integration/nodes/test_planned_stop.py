@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import signal
-import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 
 import psutil
@@ -15,18 +13,12 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch.spread_submits import submit_spread
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
 LONG_S = 100
 WITHIN_S = 60.0
-
-
-def until(is_so: Callable[[], object], what: str, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
-        time.sleep(0.05)
 
 
 def test_other_nodes_take_over_the_partitions_while_a_long_task_finishes(

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import closing
 from typing import Any
 
@@ -11,16 +10,10 @@ from quorate import Client
 from quorate.cluster.outbox.database import connector
 from quorate.executor import decode_arguments
 from quorate.outbox import Outbox
+from tests.waiting import until
 
 WITHIN_S = 30.0
 TABLES = ("quorate_outbox", "orders", "shipped")
-
-
-def until(is_so: Callable[[], Any], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {WITHIN_S:g} s: {what}"
-        time.sleep(0.02)
 
 
 class PatientClient(Client):

@@ -23,7 +23,8 @@ from quorate import AsyncClient, Client, Refused, TaskState
 from quorate.cluster.outbox.database import connector
 from quorate.outbox import Outbox
 from tests.integration.outbox.outbox_handlers import ship, tick
-from tests.integration.outbox.store import Store, until
+from tests.integration.outbox.store import Store
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

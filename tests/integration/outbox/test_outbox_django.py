@@ -21,7 +21,8 @@ import pytest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
-from tests.integration.outbox.store import Store, until
+from tests.integration.outbox.store import Store
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -10,7 +10,7 @@ from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topic
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 TOPIC = "slow.dead"

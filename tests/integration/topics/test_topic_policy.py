@@ -27,9 +27,9 @@ from quorate.cluster.node.topics.topic_upkeep import adjust_topics, require_safe
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.log.topics import delay_topics, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
-from tests.integration.limits.test_steering import until
 from tests.integration.nodes.test_node_start import node
 from tests.integration.topics.test_topics import settings_of
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

@@ -17,8 +17,8 @@ from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.values.log.topics import PARTITIONS, dead_topic, keyed_topics, results_topic, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
 from tests.integration.guarantees.test_results import Reader
-from tests.integration.limits.test_steering import until
 from tests.integration.topics.test_topics import settings_of
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 WITHIN_S = 60.0

@@ -7,7 +7,6 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -29,6 +28,7 @@ from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -41,13 +41,6 @@ def until_there(file: Path, word: str) -> None:
     while not (file.exists() and word in file.read_text()):
         assert time.monotonic() < deadline, f"{file.name} has no {word}"
         time.sleep(0.05)
-
-
-def eventually(is_so: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_so():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.1)
 
 
 def quorate(*words: object) -> subprocess.CompletedProcess[str]:
@@ -88,14 +81,14 @@ def test_the_heartbeat_lists_each_node_until_it_stops(kafka: str, topic_prefix: 
         try:
             first.start()
             second.start()
-            eventually(lambda: listed() == 2, "both nodes are listed")
+            until(lambda: listed() == 2, "both nodes are listed")
             first.stop()
             assert has_heartbeat(kafka, topic_prefix, RUNNING_S)
-            eventually(lambda: listed() == 1, "the stopped node is gone")
+            until(lambda: listed() == 1, "the stopped node is gone")
         finally:
             first.stop()
             second.stop()
-        eventually(lambda: listed() == 0, "the last node has removed itself")
+        until(lambda: listed() == 0, "the last node has removed itself")
     assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
     assert failures == []
 
@@ -105,7 +98,7 @@ def test_a_node_of_an_earlier_version_counts_as_a_group_member(kafka: str, topic
     ensure_topics(kafka, [topic, owner.topic, tasks_topic(topic_prefix)])
     with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic})) as member:
         member.subscribe([topic])
-        eventually(lambda: (member.poll(0.1), member.assignment())[1], "the consumer has joined")
+        until(lambda: (member.poll(0.1), member.assignment())[1], "the consumer has joined")
         assert owner.is_in_use(1.0)
     assert not owner.is_in_use(WITHIN_S)
 
@@ -153,7 +146,7 @@ def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_nam
     try:
         taken = quorate("up", "--dir", tmp_path / "second", "--take-over-topics", token)
         assert taken.returncode == 0, taken.stderr
-        eventually((effects / str(waiting)).exists, "the queued task has not run")
+        until((effects / str(waiting)).exists, "the queued task has not run")
     finally:
         second().down()
 
@@ -204,7 +197,7 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         client.wait([dead, no_result], WITHIN_S)
         cancelled, delayed = (client.options(delay_s=3600).submit("works", str(effects)).key for _ in range(2))
         client.cancel([cancelled])
-        eventually(
+        until(
             lambda: {no_result, cancelled} <= {run.key for page in client.history() for run in page.runs},
             "the history is not stored",
         )

@@ -29,7 +29,7 @@ from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.api.routes import REQUESTS_MAX
 from quorate.executor import encode_arguments
 from quorate.executor.remote_workers.access import Access
-from tests.integration.web.page_browser import chromium, until
+from tests.integration.web.page_browser import chromium
 from tests.integration.web.web_node import (
     DOCS,
     TOKENS,
@@ -41,6 +41,7 @@ from tests.integration.web.web_node import (
     web_node,
 )
 from tests.openapi_check import assert_documented
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

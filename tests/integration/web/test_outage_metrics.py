@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
-from tests.integration.limits.test_steering import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]  # the metric lasts for 30 seconds
 

@@ -16,7 +16,8 @@ from typer.testing import CliRunner
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
 from tests.integration.limits.test_steering import await_limit
-from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page, until
+from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

@@ -21,7 +21,7 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.consensus import TlsFiles
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
-from tests.integration.web.page_browser import until
+from tests.waiting import until
 
 DOCS = Path(__file__).parents[3] / "docs"
 TOKENS = {"read": "r" * 16, "submit": "s" * 16, "operate": "o" * 16}

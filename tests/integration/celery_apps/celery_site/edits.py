@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from typing import Any
@@ -15,6 +13,7 @@ from django.core.management import call_command
 from quorate.celery import crontab
 from quorate.testing import in_memory
 from tests.integration.celery_apps.celery_site.celery import app, notes
+from tests.waiting import until
 
 django.setup()
 beat: Any = import_module("django_celery_beat.models")
@@ -111,13 +110,6 @@ def in_memory_cluster() -> None:
         assert after(120) == []
         assert not rows.get(name="started").enabled
         assert scheduled().keys() == {"django-celery-beat", "db:nightly"}
-
-
-def until(is_so: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + 60
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within a minute: {what}"
-        time.sleep(0.05)
 
 
 def real_cluster() -> None:

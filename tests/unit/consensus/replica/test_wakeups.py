@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
-from collections.abc import Callable
 
 import pytest
 
 from quorate.consensus.replica.wakeups import CHAINS, STALL_S, Waiter, WakeupChains
+from tests.waiting import until
 
 pytestmark = pytest.mark.unit
 WITHIN_S = 10.0
@@ -32,13 +31,6 @@ class Callers:
         for thread in self.threads:
             thread.join(WITHIN_S)
             assert not thread.is_alive()
-
-
-def eventually(is_true: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_true():
-        assert time.monotonic() < deadline
-        threading.Event().wait(0.001)
 
 
 def test_all_callers_of_a_batch_are_woken_by_one_wake() -> None:
@@ -89,4 +81,4 @@ def test_a_waiter_that_is_not_woken_says_so_and_may_be_woken_late_and_twice() ->
     assert not waiter.wait(0.001)
     waiter.wake()
     waiter.wake()
-    eventually(lambda: waiter.woken)
+    until(lambda: waiter.woken)
