@@ -9,6 +9,7 @@ from __future__ import annotations
 import array
 import socket
 from collections.abc import Sequence
+from contextlib import suppress
 
 import msgpack
 
@@ -33,9 +34,12 @@ def send(connection: socket.socket, message: Sequence[object], fds: Sequence[int
 def receive(connection: socket.socket) -> tuple[object, list[int]] | None:
     """Return the next message and its descriptors (close-on-exec), or `None` if the peer has disconnected."""
     size = socket.CMSG_SPACE(FDS_MAX * array.array("i").itemsize)
-    try:
-        data, ancillary, _, _ = connection.recvmsg(DATAGRAM_BYTES_MAX, size, socket.MSG_CMSG_CLOEXEC)
-    except ConnectionError:
+    # If the peer exits with unread messages, Linux reports one reset, ahead of the messages that the peer did send.
+    for _ in range(2):
+        with suppress(ConnectionError):
+            data, ancillary, _, _ = connection.recvmsg(DATAGRAM_BYTES_MAX, size, socket.MSG_CMSG_CLOEXEC)
+            break
+    else:
         return None
     fds = array.array("i")
     for level, kind, content in ancillary:

@@ -154,30 +154,53 @@ class ForkServer:
             case ["memory", int(bytes_max)]:
                 self._memory_bytes_max = bytes_max
                 return True
-        # Any other request asks for a new worker. Its second item is the worker's number.
-        try:
-            spec = read_request(request, fds)
-            table = SlotTable(mmap.mmap(spec.slots_fd, TABLE_BYTES))
-            pid = os.fork()
-        except (FrameError, OSError) as error:
-            number = request[1] if isinstance(request, list) and len(request) > 1 else 0
-            send(self._connection, ["failed", number, str(error)])
-        else:
-            with contextlib.suppress(OSError):  # both parent and child do this, to avoid a race
-                os.setpgid(pid, pid)
-            if pid == 0:  # the child, which never returns from `_run_child`
-                table.close()
-                self._run_child(spec)
-            if self._memory_bytes_max:
-                prefer_as_oom_victim(pid)
-            pidfd = self._exits.descriptor(pid)
-            self._children[pid] = Child(number=spec.number, pidfd=pidfd, table=table)
-            self._pids[pidfd] = pid
-            self._poll.register(pidfd, select.POLLIN)
-            send(self._connection, ["forked", spec.number, pid], [pidfd])
+        self._fork_worker(request, fds)
         for fd in fds:
             os.close(fd)
         return True
+
+    def _fork_worker(self, request: object, fds: list[int]) -> None:
+        """Fork a worker and report it to the node, or report why it cannot be forked.
+
+        The child waits on a pipe until the report has been sent, and exits if this process dies first. The node repeats
+        an unanswered request, which would otherwise put two workers on the same sockets.
+        """
+        try:
+            spec = read_request(request, fds)
+            table = SlotTable(mmap.mmap(spec.slots_fd, TABLE_BYTES))
+            start_reader, start_writer = os.pipe()
+            try:
+                pid = os.fork()
+            except OSError:
+                os.close(start_reader)
+                os.close(start_writer)
+                raise
+        except (FrameError, OSError) as error:
+            number = request[1] if isinstance(request, list) and len(request) > 1 else 0  # the worker's number
+            send(self._connection, ["failed", number, str(error)])
+            return
+        with contextlib.suppress(OSError):  # both parent and child do this, to avoid a race
+            os.setpgid(pid, pid)
+        if pid == 0:  # the child, which never returns from `_run_child`
+            table.close()
+            os.close(start_writer)
+            self._run_child(spec, start_reader)
+        try:
+            self._adopt(pid, spec.number, table)
+            os.write(start_writer, b"\1")
+        finally:
+            os.close(start_reader)
+            os.close(start_writer)
+
+    def _adopt(self, pid: int, number: int, table: SlotTable) -> None:
+        """Start watching a new child, and send its pid and pidfd to the node."""
+        if self._memory_bytes_max:
+            prefer_as_oom_victim(pid)
+        pidfd = self._exits.descriptor(pid)
+        self._children[pid] = Child(number=number, pidfd=pidfd, table=table)
+        self._pids[pidfd] = pid
+        self._poll.register(pidfd, select.POLLIN)
+        send(self._connection, ["forked", number, pid], [pidfd])
 
     def _report_exit(self, pid: int) -> None:
         number = self._children[pid].number
@@ -194,8 +217,8 @@ class ForkServer:
             os.killpg(pid, signal.SIGKILL)
         return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
-    def _run_child(self, spec: WorkerSpec) -> NoReturn:
-        """Run the worker in the forked child, and exit."""
+    def _run_child(self, spec: WorkerSpec, start_reader: int) -> NoReturn:
+        """In the forked child, run the worker once a byte arrives on `start_reader`, and exit."""
         code = 1
         try:
             self._connection.close()
@@ -204,7 +227,10 @@ class ForkServer:
             for child in self._children.values():
                 child.close()
             gc.unfreeze()
-            code = self._run(spec)
+            is_reported = os.read(start_reader, 1)
+            os.close(start_reader)
+            if is_reported:
+                code = self._run(spec)
         except BaseException:
             traceback.print_exc()
         finally:
