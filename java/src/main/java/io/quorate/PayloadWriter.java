@@ -34,7 +34,7 @@ final class PayloadWriter {
             head(0xc0);
         } else if (value instanceof String text) {
             text(text);
-        } else if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
+        } else if (fitsLong(value)) {
             integer(((Number) value).longValue());
         } else if (value instanceof Boolean flag) {
             head(flag ? 0xc3 : 0xc2);
@@ -52,6 +52,11 @@ final class PayloadWriter {
             }
             container(value, depth);
         }
+    }
+
+    /** Returns whether the value has one of the primitive integer types. */
+    private static boolean fitsLong(Object value) {
+        return value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte;
     }
 
     /** Writes a big integer or a value of an extension type. Returns false, and writes nothing, for other values. */
@@ -92,7 +97,7 @@ final class PayloadWriter {
             lengthHeader(map.size(), 0x80, 0xde, 0xdf);
             for (Map.Entry<?, ?> entry : map.entrySet()) {
                 Object key = entry.getKey();
-                if (!(key instanceof CharSequence || key instanceof Long || key instanceof Integer)) {
+                if (!(key instanceof CharSequence || key instanceof BigInteger || fitsLong(key))) {
                     String kind = key == null ? "null" : key.getClass().getName();
                     throw new PayloadException("a key of the map is a " + kind + "; use text or whole numbers");
                 }
