@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, time
 from typing import Any, NamedTuple
 
@@ -96,13 +97,14 @@ def _is_lazy_text(value: object) -> bool:
 
 
 def _decoded(value: Any) -> Any:
-    """Replace the tagged dictionaries in `value` with the values that they stand for."""
+    """Replace the tagged dictionaries in `value` with their values. A malformed tag is treated as ordinary data."""
     if isinstance(value, list):
         return [_decoded(item) for item in value]
     if not isinstance(value, dict):
         return value
-    if value.keys() == {TYPE, VALUE} and value[TYPE] in DECODERS:
-        return DECODERS[value[TYPE]](value[VALUE])
+    if value.keys() == {TYPE, VALUE}:
+        with suppress(KeyError, TypeError, ValueError):
+            return DECODERS[value[TYPE]](value[VALUE])
     return {key: _decoded(item) for key, item in value.items()}
 
 
