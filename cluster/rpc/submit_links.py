@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakKeyDictionary, finalize
 
 import grpc
+from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.caller_errors import error_of_code
@@ -282,7 +283,10 @@ def _request_frame(request: pb.SubmitRequest, timeout_s: float) -> Frame:
 
 def _parse_response(address: str, frame: Frame) -> pb.SubmitResponse:
     if frame.code == OK:
-        return pb.SubmitResponse.FromString(frame.message)
+        try:
+            return pb.SubmitResponse.FromString(frame.message)
+        except DecodeError as error:
+            raise Unavailable(f"{address} sent a response that cannot be decoded") from error
     retry_after_s = frame.after_ms / 1000 if frame.after_ms else None
     code = CODES.get(frame.code, grpc.StatusCode.UNKNOWN)
     raise error_of_code(address, code, frame.message.decode("utf-8", "replace"), retry_after_s)

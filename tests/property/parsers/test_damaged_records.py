@@ -16,9 +16,11 @@ from pyroaring import BitMap64
 
 from quorate.cluster.engine.dispatch.loan_messages import decode_message
 from quorate.cluster.engine.members.node_news import NodeNews, decode_news
+from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, KEY_MAX, decode_runs
-from quorate.cluster.rpc.submit_frames import Frame, FrameReader
-from quorate.cluster.values.errors import RecordError
+from quorate.cluster.rpc.submit_frames import OK, Frame, FrameReader
+from quorate.cluster.rpc.submit_links import _parse_response
+from quorate.cluster.values.errors import QuorateError, RecordError
 from quorate.cluster.values.formats import checkpoint, envelope, log_record
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.delayed_record import decode_delayed
@@ -176,6 +178,18 @@ def test_a_submit_frame_is_read_exactly_or_refused(stream: bytes, piece: int) ->
             if (frame := reader.feed(stream[start : start + piece])) is not None:
                 read += frame.encode()
     assert stream.startswith(read)
+
+
+@SEEDED
+@given(
+    st.just(OK) | st.integers(0, 255),
+    st.integers(0, 1000),
+    spliced(pb.SubmitResponse(submit_port=pb.SubmitPort(port=1, proof=b"proof")).SerializeToString()),
+)
+def test_a_damaged_submit_response_is_at_worst_a_client_error(code: int, after_ms: int, message: bytes) -> None:
+    with suppress(QuorateError):
+        assert isinstance(_parse_response("a:1", Frame(code, after_ms, message)), pb.SubmitResponse)
+        assert code == OK
 
 
 @SEEDED
