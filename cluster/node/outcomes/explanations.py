@@ -137,6 +137,7 @@ class Explanations:
         if envelope is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
         if status.state is not TaskState.RUNNING:  # dispatched to this node, but not in its executor
+            # The tenant limit is applied at dispatch, so it cannot be the reason why this task waits.
             return self._with_backlog(facts, envelope, has_tenant=False)
         # `place` only reads: it returns the task's place in the executor, which is either queued or running.
         place = self._executor.place(status.key, envelope.handler, envelope.kind)
