@@ -25,6 +25,20 @@ from tests.waiting import WITHIN_S, until
 
 pytestmark = pytest.mark.integration
 
+# Without a handler, the worker would refuse the module and exit.
+MODULE = """
+from pathlib import Path
+
+from quorate.executor import handler
+
+Path(__file__).with_name("imported").touch()
+
+
+@handler
+def idle():
+    pass
+"""
+
 
 @pytest.fixture
 def server() -> Iterator[ForkServerClient]:
@@ -35,7 +49,7 @@ def server() -> Iterator[ForkServerClient]:
 @pytest.fixture
 def runner(tmp_path: Path) -> Iterator[RunnerProcess]:
     """Return a runner whose worker creates the file `imported` when it starts."""
-    (tmp_path / "announced.py").write_text(f"open({str(tmp_path / 'imported')!r}, 'w').close()\n")
+    (tmp_path / "announced.py").write_text(MODULE)
     source = Source(name="announced", parts=("announced",), options=(("path", str(tmp_path)),))
     with closing(RunnerProcess(1, Form.PROCESS, 1, source)) as created:
         yield created
