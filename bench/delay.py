@@ -29,7 +29,7 @@ from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
 from bench.harness.task_events import read_events
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.values.task import Submitted, TaskState
 from quorate.cluster.values.timing import WhenDue
 

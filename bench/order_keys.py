@@ -26,7 +26,7 @@ from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import RunningCluster, running_cluster
 from bench.workloads.drain import HANDLERS
 from quorate import Client, new_task
-from quorate.cluster.client.submit_errors import accepted
+from quorate.cluster.client.submitting.submit_errors import accepted
 
 ONE_KEY_TASKS = 1000  # tasks that share one order key
 CALL_TASKS = 10_000  # tasks per submit call

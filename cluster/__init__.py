@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from quorate.cluster.client.async_client import AsyncClient
     from quorate.cluster.client.client import Client
     from quorate.cluster.client.handles import AsyncTaskGroup, AsyncTaskHandle, Finished, TaskGroup, TaskHandle
-    from quorate.cluster.client.new_tasks import new_task
+    from quorate.cluster.client.submitting.new_tasks import new_task
     from quorate.cluster.node.node import Node
     from quorate.cluster.values.settings import NodeSettings
 
@@ -76,7 +76,7 @@ _LAZY_IMPORTS = {
     "NodeSettings": "quorate.cluster.values.settings",
     "TaskGroup": "quorate.cluster.client.handles",
     "TaskHandle": "quorate.cluster.client.handles",
-    "new_task": "quorate.cluster.client.new_tasks",
+    "new_task": "quorate.cluster.client.submitting.new_tasks",
 }
 
 

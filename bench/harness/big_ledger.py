@@ -15,7 +15,7 @@ from pathlib import Path
 from bench.harness.ledger_node import CLUSTER
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import from_ranges
+from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode

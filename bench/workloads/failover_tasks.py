@@ -16,7 +16,7 @@ from pathlib import Path
 from bench.handlers.guarantee_handlers import read_effects
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.audit import audit_tasks
 
 HANDLERS = ("bench.handlers.guarantee_handlers",)

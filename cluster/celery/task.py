@@ -31,7 +31,7 @@ from quorate.cluster.celery.publishing.submits import Application, new_task, sub
 from quorate.cluster.celery.running import task_run
 from quorate.cluster.celery.running.request import Request, RetryCall, parent_request, request_of, running
 from quorate.cluster.celery.running.retry_rules import RetryDelay, is_exhausted, retry_arguments, wait_s
-from quorate.cluster.client.new_tasks import call_task
+from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 from quorate.executor import TimeLimitExceeded, decode_arguments

@@ -27,7 +27,9 @@ from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, TaskGroup, TaskHandle
-from quorate.cluster.client.new_tasks import (
+from quorate.cluster.client.operator_conversation import OperatorConversation
+from quorate.cluster.client.schedule_calls import ScheduleCalls
+from quorate.cluster.client.submitting.new_tasks import (
     Arguments,
     HandlerOrName,
     SharedOptions,
@@ -37,10 +39,8 @@ from quorate.cluster.client.new_tasks import (
     submitted_call,
     with_last_signature,
 )
-from quorate.cluster.client.operator_conversation import OperatorConversation
-from quorate.cluster.client.schedule_calls import ScheduleCalls
-from quorate.cluster.client.submit_errors import accepted
-from quorate.cluster.client.traced_submit import node_attributes, traced_submit
+from quorate.cluster.client.submitting.submit_errors import accepted
+from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, Submitted, TaskStatus

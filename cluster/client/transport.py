@@ -12,7 +12,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakKeyDictionary
 
-from quorate.cluster.client.submit_batcher import AsyncSendBatch, AsyncSubmitBatcher, SendBatch, SubmitBatcher
+from quorate.cluster.client.submitting.submit_batcher import (
+    AsyncSendBatch,
+    AsyncSubmitBatcher,
+    SendBatch,
+    SubmitBatcher,
+)
 from quorate.cluster.rpc.channel import AsyncChannels, Channels
 from quorate.cluster.values.task import NewTask, Submitted
 

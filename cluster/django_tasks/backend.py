@@ -20,7 +20,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.utils import timezone
 
-from quorate.cluster.client.new_tasks import call_task
+from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.django_tasks import api, results
 from quorate.cluster.django_tasks.declaration import declare, declared, load_tasks, require_known
 from quorate.cluster.django_tasks.records import Call

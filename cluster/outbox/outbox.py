@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any, Concatenate, Unpack, overload
 
 from quorate.cluster.client.client import Client, P
-from quorate.cluster.client.new_tasks import (
+from quorate.cluster.client.submitting.new_tasks import (
     Arguments,
     HandlerOrName,
     SharedOptions,
@@ -25,7 +25,7 @@ from quorate.cluster.client.new_tasks import (
     submitted_call,
     with_last_signature,
 )
-from quorate.cluster.client.traced_submit import traced_submit
+from quorate.cluster.client.submitting.traced_submit import traced_submit
 from quorate.cluster.outbox.database import database_of
 from quorate.cluster.outbox.outbox_table import TABLE, OutboxRow, OutboxTable, row_of, row_values
 from quorate.cluster.outbox.relay import KEYS_S, Relay

@@ -22,7 +22,7 @@ from datetime import datetime
 from threading import RLock
 from typing import Any, NoReturn, cast
 
-from quorate.cluster.client.submit_batcher import AsyncSendBatch, SendBatch, answer_of_error
+from quorate.cluster.client.submitting.submit_batcher import AsyncSendBatch, SendBatch, answer_of_error
 from quorate.cluster.client.transport import Transport
 from quorate.cluster.rpc.caller_errors import error_of
 from quorate.cluster.rpc.key_runs import decode_runs

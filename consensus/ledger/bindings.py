@@ -24,7 +24,7 @@ import msgpack
 from quorate.consensus.ledger.blocks import FIRST_KEY, Blocks
 from quorate.consensus.ledger.commands import CommandRefused, Opcode
 from quorate.consensus.ledger.executed import Executed
-from quorate.consensus.ledger.packed_map import SHARDS, PackedMap
+from quorate.consensus.ledger.packed.packed_map import SHARDS, PackedMap
 from quorate.consensus.ledger.table import Context
 
 VALUE_CHARACTERS_MAX = 1024

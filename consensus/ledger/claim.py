@@ -30,7 +30,7 @@ from __future__ import annotations
 import enum
 from typing import NamedTuple
 
-from quorate.consensus.ledger.packed_rows import Change, Row
+from quorate.consensus.ledger.packed.packed_rows import Change, Row
 
 # A packed claim is two integers: `after << 32 | attempt`, and `session << FLAG_BITS | flags`.
 FLAG_BITS = 4  # the bits below the session number: two for the state, and one each for `disturbed` and `resolved`

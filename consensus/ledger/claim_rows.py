@@ -22,8 +22,8 @@ from heapq import merge
 from operator import itemgetter
 
 from quorate.consensus.ledger.claim import FLAG_BITS
-from quorate.consensus.ledger.packed_rows import Change, PackedRows, Row
-from quorate.consensus.ledger.sharded_bitmap import (
+from quorate.consensus.ledger.packed.packed_rows import Change, PackedRows, Row
+from quorate.consensus.ledger.packed.sharded_bitmap import (
     SHARD_BITS,
     Keys,
     difference,

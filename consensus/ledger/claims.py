@@ -51,10 +51,10 @@ from quorate.consensus.ledger.commands import (
     parse_ranges,
 )
 from quorate.consensus.ledger.executed import Executed, Outcome
-from quorate.consensus.ledger.packed_map import PackedMap
-from quorate.consensus.ledger.packed_rows import Change, Row
+from quorate.consensus.ledger.packed.packed_map import PackedMap
+from quorate.consensus.ledger.packed.packed_rows import Change, Row
+from quorate.consensus.ledger.packed.sharded_bitmap import Keys, count, from_keys, from_ranges
 from quorate.consensus.ledger.sessions import Sessions
-from quorate.consensus.ledger.sharded_bitmap import Keys, count, from_keys, from_ranges
 from quorate.consensus.ledger.table import Context
 
 COMMAND_KEYS_MAX = 8192  # limits the size of a command whose answer has an entry for each key

@@ -17,7 +17,7 @@ from typing import Any
 import msgpack
 
 from quorate.consensus.ledger.commands import CommandRefused, Origin
-from quorate.consensus.ledger.sharded_bitmap import (
+from quorate.consensus.ledger.packed.sharded_bitmap import (
     FEW_KEYS,
     Keys,
     ShardedBitmap,

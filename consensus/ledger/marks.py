@@ -38,9 +38,9 @@ from quorate.consensus.ledger.claim import ATTEMPT_MASK, FLAG_BITS, Claim
 from quorate.consensus.ledger.claims import Claims
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, encode_ranges
 from quorate.consensus.ledger.executed import Executed, Outcome
-from quorate.consensus.ledger.packed_rows import Row
+from quorate.consensus.ledger.packed.packed_rows import Row
+from quorate.consensus.ledger.packed.sharded_bitmap import Keys, count, difference, from_ranges, has, to_list
 from quorate.consensus.ledger.sessions import Sessions
-from quorate.consensus.ledger.sharded_bitmap import Keys, count, difference, from_ranges, has, to_list
 from quorate.consensus.ledger.table import Context
 
 DOUBLE_EFFECTS_KEPT = 1000  # the newest are kept for operators, but all are counted

@@ -15,7 +15,7 @@ from quorate.consensus.ledger.claim import Claim
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import from_ranges
+from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.consensus.ledger.table import Context, Table
 
 NODE, PROPOSER = "memory", 1  # placeholders for the node that owns the session and proposes every command

@@ -17,7 +17,7 @@ PACKAGES = ("quorate.cluster", "quorate.consensus", "quorate.executor", "quorate
 CLIENT_TYPES = (
     "quorate.cluster.client.async_client",
     "quorate.cluster.client.client",
-    "quorate.cluster.client.new_tasks",
+    "quorate.cluster.client.submitting.new_tasks",
     "quorate.cluster.client.schedule_calls",
     "quorate.cluster.outbox.outbox",
     "quorate.cluster.values.schedule",

@@ -20,7 +20,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Outcome
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import from_keys
+from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
 from tests.dispatch.kafka import TOPIC, Partition
 from tests.dispatch.workers import Capacity
 

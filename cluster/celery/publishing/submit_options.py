@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from quorate.cluster.celery.loading.task_options import QUEUE_WARNING, priority_name
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.celery.publishing.task_ids import key_of
-from quorate.cluster.client.new_tasks import TaskOptions
+from quorate.cluster.client.submitting.new_tasks import TaskOptions
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task_ids import parse_salt
 

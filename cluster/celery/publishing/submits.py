@@ -23,8 +23,8 @@ from quorate.cluster.celery.results import AsyncResult
 from quorate.cluster.celery.running.request import Request, parent_request
 from quorate.cluster.celery.settings import Settings
 from quorate.cluster.celery.signaling import publish_signals, signals
-from quorate.cluster.client.new_tasks import call_task
-from quorate.cluster.client.submit_errors import accepted
+from quorate.cluster.client.submitting.new_tasks import call_task
+from quorate.cluster.client.submitting.submit_errors import accepted
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 from quorate.cluster.values.task_ids import SALT_BITS

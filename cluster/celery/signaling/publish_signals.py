@@ -14,7 +14,7 @@ from quorate.cluster.celery.publishing.serialization import StoredCall, dump_cal
 from quorate.cluster.celery.publishing.task_ids import id_of
 from quorate.cluster.celery.settings import Settings
 from quorate.cluster.celery.signaling import signals
-from quorate.cluster.client.new_tasks import call_task
+from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.values.task import NewTask
 from quorate.executor import decode_arguments
 

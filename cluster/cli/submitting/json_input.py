@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.cluster.client.json_tasks import TOO_DEEP, parse_json
+from quorate.cluster.client.submitting.json_tasks import TOO_DEEP, parse_json
 from quorate.cluster.values.errors import Refused
 
 FORMAT = 'use JSON Lines, one object per line, such as {"handler": "send_mail", "args": ["ann@example.com"]}'

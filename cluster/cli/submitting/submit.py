@@ -34,8 +34,8 @@ from quorate.cluster.cli.submitting.json_input import parse_arguments
 from quorate.cluster.cli.submitting.task_file import TaskFile, Totals
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import new_task
-from quorate.cluster.client.submit_errors import error_of
+from quorate.cluster.client.submitting.new_tasks import new_task
+from quorate.cluster.client.submitting.submit_errors import error_of
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask

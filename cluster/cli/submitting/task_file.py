@@ -28,8 +28,8 @@ from typing import IO, Any
 
 from quorate.cluster.cli.submitting.json_input import read_records
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.json_tasks import task_from_json
-from quorate.cluster.client.submit_errors import error_of
+from quorate.cluster.client.submitting.json_tasks import task_from_json
+from quorate.cluster.client.submitting.submit_errors import error_of
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.task import NewTask, Submitted

@@ -29,7 +29,7 @@ import msgpack
 
 from quorate.cluster.engine.tables.key_list import KeyList
 from quorate.consensus import CommandRefused, Context
-from quorate.consensus.ledger.packed_map import PackedMap
+from quorate.consensus.ledger.packed.packed_map import PackedMap
 
 OPCODE = 72
 PAIRS_MAX = 2000  # per command, at 18 bytes each

@@ -10,7 +10,7 @@ from collections import defaultdict
 from dataclasses import Field
 from typing import Any
 
-from quorate.cluster.client.json_tasks import SECONDS, TEXTS
+from quorate.cluster.client.submitting.json_tasks import SECONDS, TEXTS
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.task import TASK_OPTIONS, CancelState, NewTask, TaskState
 from quorate.cluster.web.api.requests import WAIT_MAX_S

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from quorate.cluster.client.json_tasks import parse_json, task_from_json
+from quorate.cluster.client.submitting.json_tasks import parse_json, task_from_json
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import valid_trace

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.kafka.writing.producer import TaskProducer

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client, TaskHandle
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
 from quorate.cluster.local.local_cluster import LocalCluster

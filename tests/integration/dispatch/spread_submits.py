@@ -8,8 +8,8 @@ from typing import Unpack
 
 from quorate import TaskGroup
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import Arguments, SharedOptions, new_tasks
-from quorate.cluster.client.submit_errors import accepted
+from quorate.cluster.client.submitting.new_tasks import Arguments, SharedOptions, new_tasks
+from quorate.cluster.client.submitting.submit_errors import accepted
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import PARTITIONS

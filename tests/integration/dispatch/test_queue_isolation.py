@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.engine.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of

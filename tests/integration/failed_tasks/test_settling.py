@@ -12,7 +12,7 @@ import pytest
 
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.log.topics import PARTITIONS

@@ -19,7 +19,7 @@ from quorate.consensus.ledger.claim import ClaimKind, Decision, Doubt
 from quorate.consensus.ledger.commands import Opcode
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import CancelKind
-from quorate.consensus.ledger.sharded_bitmap import SHARD_KEYS
+from quorate.consensus.ledger.packed.sharded_bitmap import SHARD_KEYS
 from quorate.consensus.operations import BindAnswer, CancelAnswer, ClaimAnswer, ExecuteAnswer, UnbindAnswer
 from tests.ledger_driver import Driver, Refusal
 

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import example, given, seed
 from hypothesis import strategies as st
 
-from quorate.cluster.client.json_tasks import FIELDS, SECONDS, TEXTS
+from quorate.cluster.client.submitting.json_tasks import FIELDS, SECONDS, TEXTS
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.refusals import refuse_options

@@ -13,7 +13,7 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.caller import caller
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.task import NewTask, Submitted

@@ -17,7 +17,7 @@ import pytest
 
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused, ResultGone, SettingsError, TaskDead, Unavailable, WaitTimeout

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate import Client, Refused
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.values.configuration.addresses import parse_addresses
 from quorate.cluster.values.errors import SettingsError
 

@@ -9,9 +9,9 @@ import pytest
 
 from quorate import AsyncClient, Client
 from quorate.cluster.cli.main import app
-from quorate.cluster.client.json_tasks import FIELDS
-from quorate.cluster.client.new_tasks import SharedOptions, TaskOptions
 from quorate.cluster.client.schedule_calls import ScheduleOptions
+from quorate.cluster.client.submitting.json_tasks import FIELDS
+from quorate.cluster.client.submitting.new_tasks import SharedOptions, TaskOptions
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.schedule import Schedule

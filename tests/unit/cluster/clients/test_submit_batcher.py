@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from quorate.cluster.client import submit_batcher
-from quorate.cluster.client.submit_batcher import AsyncSubmitBatcher, SubmitBatcher
+from quorate.cluster.client.submitting import submit_batcher
+from quorate.cluster.client.submitting.submit_batcher import AsyncSubmitBatcher, SubmitBatcher
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.task import NewTask, Submitted
 

@@ -12,7 +12,7 @@ from quorate.cluster.engine.tables.schedules import SchedulesTable, add, confirm
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import from_ranges
+from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 
 pytestmark = pytest.mark.unit
 

@@ -21,7 +21,7 @@ from quorate.cluster.engine.tables.order_upkeep import SKIP_AFTER_S, OrderUpkeep
 from quorate.cluster.engine.tables.task_order import OrderTable, append, confirm, remove, skip
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.ledger.sharded_bitmap import from_keys
+from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
 from quorate.outbox import Outbox
 
 pytestmark = pytest.mark.unit

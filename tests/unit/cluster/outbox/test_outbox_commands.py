@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from quorate.cluster.cli.main import app
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.outbox.outbox_table import OutboxTable, row_values
 
 pytestmark = pytest.mark.unit

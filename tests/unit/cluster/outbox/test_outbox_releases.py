@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from quorate import handler, testing
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.outbox import Outbox
 from tests.chaos.upgrades.versioned_node import unpack_release
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.outbox.outbox_table import (
     BATCH_BYTES_MAX,
     FORMAT,

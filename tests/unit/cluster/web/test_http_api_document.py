@@ -11,7 +11,7 @@ from uuid import UUID
 import pytest
 from openapi_spec_validator import validate
 
-from quorate.cluster.client.json_tasks import FIELDS
+from quorate.cluster.client.submitting.json_tasks import FIELDS
 from quorate.cluster.values.task import Cancellation, CancelState, Submitted, TaskState, TaskStatus
 from quorate.cluster.web.api import responses
 from quorate.cluster.web.api.openapi import openapi_document

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Opcode
-from quorate.consensus.ledger.packed_map import SHARDS
+from quorate.consensus.ledger.packed.packed_map import SHARDS
 from quorate.consensus.ledger.table import Context
 from quorate.consensus.operations import BindAnswer, UnbindAnswer
 from tests.ledger_driver import Driver

@@ -9,8 +9,8 @@ import pytest
 
 from quorate.consensus import operations
 from quorate.consensus.ledger.claim import Claim, ClaimKind, ClaimState, Decision, Doubt
-from quorate.consensus.ledger.packed_map import PackedMap
-from quorate.consensus.ledger.packed_rows import PackedRows
+from quorate.consensus.ledger.packed.packed_map import PackedMap
+from quorate.consensus.ledger.packed.packed_rows import PackedRows
 from quorate.consensus.operations import ClaimAnswer
 from tests.ledger_driver import Driver, Refusal
 

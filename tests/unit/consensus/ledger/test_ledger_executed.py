@@ -7,7 +7,7 @@ import random
 import pytest
 
 from quorate.consensus.ledger.executed import Executed, Outcome
-from quorate.consensus.ledger.sharded_bitmap import SHARD_KEYS, ShardedBitmap, difference, from_ranges, to_list
+from quorate.consensus.ledger.packed.sharded_bitmap import SHARD_KEYS, ShardedBitmap, difference, from_ranges, to_list
 
 pytestmark = pytest.mark.unit
 

@@ -12,7 +12,7 @@ from quorate.consensus import operations
 from quorate.consensus.ledger.claim import Decision
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import DOUBLE_EFFECTS_KEPT, WINNERS_KEPT, CancelKind, DoubleEffect
-from quorate.consensus.ledger.sharded_bitmap import from_ranges
+from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.consensus.operations import CancelAnswer, ExecuteAnswer, Operation
 from tests.ledger_driver import Driver, Refusal
 

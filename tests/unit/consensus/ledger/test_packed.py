@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.ledger.packed_map import PackedMap
-from quorate.consensus.ledger.packed_rows import CHUNK_ROWS_MAX, PackedRows, Row
+from quorate.consensus.ledger.packed.packed_map import PackedMap
+from quorate.consensus.ledger.packed.packed_rows import CHUNK_ROWS_MAX, PackedRows, Row
 
 pytestmark = pytest.mark.unit
 

@@ -25,7 +25,7 @@ from typing import TypeAlias
 import msgpack
 from pyroaring import BitMap
 
-from quorate.consensus.ledger.little_endian import from_bytes, to_bytes
+from quorate.consensus.ledger.packed.little_endian import from_bytes, to_bytes
 
 SHARD_BITS = 26
 SHARD_KEYS = 1 << SHARD_BITS

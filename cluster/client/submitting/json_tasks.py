@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from quorate.cluster.client.new_tasks import new_task
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import msgpack
 
-from quorate.consensus.ledger.little_endian import from_bytes, to_bytes
+from quorate.consensus.ledger.packed.little_endian import from_bytes, to_bytes
 
 CHUNK_ROWS_MAX = 512
 CHUNK_ROWS_FILLED = 384  # the size after a split or load, which leaves space for inserts

@@ -1,0 +1,1 @@
+"""The compact maps, rows and sets in which the ledger's tables store their data."""
