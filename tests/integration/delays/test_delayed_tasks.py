@@ -203,7 +203,8 @@ def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_node
         )
         for number, at_s in enumerate(due_s)
     ]
-    answers = three_nodes.client.submit_tasks(tasks)
+    within_s = WITHIN_S + count / 500
+    answers = three_nodes.client.submit_tasks(tasks, timeout_s=within_s)
     assert all(answer.error is None for answer in answers)
     # When: one node dies while they wait, another when half of them are due
     three_nodes.cluster.kill("node1")
@@ -212,7 +213,7 @@ def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_node
     three_nodes.cluster.kill("node2")
     three_nodes.cluster.start_node("node2")
     # Then
-    three_nodes.client.wait([answer.key for answer in answers], WITHIN_S + count / 500)
+    three_nodes.client.wait([answer.key for answer in answers], within_s)
     runs = three_nodes.runs()
     early = [answer.key for answer, task in zip(answers, tasks, strict=True) if runs[answer.key][0] < task.at_ms / 1000]
     assert early == []
