@@ -18,7 +18,7 @@ MINUTES ?= 2
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test test-long check lint unit format bench lock clean
+.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit format bench lock clean
 
 $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
@@ -34,10 +34,13 @@ demo: $(VENV)/.installed
 
 # The remaining tests use real processes and mostly wait, so three files run at a time. SLOW=1 adds those marked `slow`.
 test: $(VENV)/.installed
-	@$(MAKE) --no-print-directory -j 2 lint docs
+	@$(MAKE) --no-print-directory -j 2 prepare lint docs
 	@$(MAKE) --no-print-directory unit
 	@echo "== integration, chaos and simulation tests"
 	@$(PYTEST) -n 3 --dist loadfile --no-loadscope-reorder -m "not unit$(if $(SLOW),, and not slow)" --durations=30 $(TESTS) $(NONE_IS_FINE)
+
+prepare: $(VENV)/.installed
+	@$(BIN)/python -m tests.prepare $(if $(SLOW),--slow)
 
 test-long:
 	@$(MAKE) --no-print-directory test SLOW=1
@@ -59,7 +62,7 @@ coverage: $(VENV)/.installed
 	@$(BIN)/python -m pytest -n 2 -m unit --cov --cov-report=term:skip-covered $(TESTS)
 
 # Simulate consensus under faults. SEEDS=2000 runs more seeds; SEED=7 ARGS=--trace replays one; ARGS=--shrink minimizes its faults.
-# WORLD=lanes simulates the executor's scheduler, WORLD=claims the lifecycle of claimed tasks, and WORLD=dispatch the queues.
+# WORLD=lanes simulates the executor's scheduler, and WORLD=dispatch whole nodes.
 simulate: $(VENV)/.installed
 	@$(BIN)/python -m tests.$(WORLD) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --jobs $(JOBS)) $(ARGS)
 

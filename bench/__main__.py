@@ -25,6 +25,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "scale": 600,
     "page": 300,
     "latency": 300,
+    "results": 300,
     "delay": 600,
     "lanes": 300,
     "fairness": 300,
@@ -38,6 +39,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "guarantees": 300,
     "recovery": 300,
     "runners": 300,
+    "workloads": 2400,
 }
 FULL_TIMEOUT_FACTOR = 6
 

@@ -19,8 +19,8 @@ from bench.harness.backlog import bench_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.flow.history_buffer import HistoryBuffer
-from quorate.cluster.node.outcomes.history import TaskHistory
+from quorate.cluster.node.history.history import TaskHistory
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.history_block import EndedRun, RunState, encode_block
 from quorate.cluster.values.log.topics import history_topic

@@ -23,6 +23,7 @@ class LedgerConfig:
         leader_fallback_s: A leader steps down after this long without contact with a quorum. It is at most
             `election_min_s`, so that two leaders overlap for no longer than it takes to elect the second.
         lease_s: The leader closes a session that has not been renewed for this long plus `lease_margin_s`.
+        outwaits_previous_session: After its start, this node lets its previous session expire instead of closing it.
         snapshot_every_s, snapshot_entries: A snapshot starts when either limit is reached.
         kept_entries: The number of entries before a snapshot that stay in memory, so that a slightly lagging follower
             needs no snapshot.
@@ -41,6 +42,7 @@ class LedgerConfig:
     kept_entries: int = 5_000
     snapshot_chunk_bytes: int = 128 * 1024
     sync_interval_s: float = 0.2
+    outwaits_previous_session: bool = False
 
     def __post_init__(self) -> None:
         if not 0 < 3 * self.heartbeat_s < self.election_min_s < self.election_max_s:

@@ -99,11 +99,20 @@ class KeyReads:
         """
         return self._started().ledger.shares.of(arguments.text("name", name))
 
+    def shared_totals(self) -> int:
+        """Return the number of totals of which an open session holds or wants a share. The limit is 1,000."""
+        return self._started().ledger.shares.in_use()
+
     def sessions(self) -> list[SessionView]:
         """Return a `SessionView` for each open session, and for each closed session that still has claims."""
         return [
             SessionView(
-                number=number, node=session.node, open=session.open, renewals=session.renewals, claims=session.claims
+                number=number,
+                node=session.node,
+                open=session.open,
+                renewals=session.renewals,
+                claims=session.claims,
+                claims_at_close=session.claims_at_close,
             )
             for number, session in self._started().ledger.sessions.items()
         ]
@@ -167,6 +176,8 @@ class KeyReads:
             The claims, in no particular order.
         """
         claims, keys = self._started().ledger.claims, arguments.keys(keys)
+        if not claims:
+            return []
         if len(claims) < len(keys) // 4:  # scanning a few claims is cheaper than looking up many keys
             wanted = set(keys)
             return [claim for claim in claims.all() if claim.key in wanted]
@@ -236,6 +247,11 @@ class KeyReads:
         now = time.monotonic()
         known = dict(self._started().replica.peer_status)
         return {peer: (now - at, status) for peer, (at, status) in known.items()}
+
+    @property
+    def disk_full(self) -> str:
+        """The error message while this node's disk is too full to write the ledger, otherwise an empty string."""
+        return self._started().replica.raft.log.disk_full or ""
 
     def statistics(self) -> LedgerStatistics:
         """Return this node's Raft state and ledger counters as `LedgerStatistics`."""

@@ -95,10 +95,14 @@ class KeyService(KeyCalls, KeyReads):
         tables: Custom `Table` objects to replicate with the ledger. Every member needs the same tables.
         on_failure: Called with the exception if a fault stops the service. It runs on the Raft thread and must not
             block.
+        outwait_previous_session: Let this node's previous session expire, which delays the first call by up to
+            `lease_s`. By default, a start closes it immediately. Set this if claimed work can outlive the process.
 
     Attributes:
         on_message: A function that receives `(peer, data)` for each message that a peer sends with `send`, or `None` to
             discard messages. It runs on the Raft thread, so it must not block, and an exception stops the service.
+        on_change: A function that is called after the local replica has applied entries or a snapshot. It runs on the
+            Raft thread too.
 
     Raises:
         Refused: An argument is invalid.
@@ -120,17 +124,21 @@ class KeyService(KeyCalls, KeyReads):
         bind: str | None = None,
         tables: Sequence[Table] = (),
         on_failure: Callable[[BaseException], None] = lambda _error: None,
+        outwait_previous_session: bool = False,
     ) -> None:
         self._listen = arguments.text("listen", listen)
         self._peers = [
             arguments.text("each peer", peer) for peer in arguments.sequence("peers", peers) if peer != listen
         ]
         self._directory, self._cluster = Path(data_dir), cluster
-        self._config = LedgerConfig(snapshot_every_s=snapshot_every_s, lease_s=lease_s)
+        self._config = LedgerConfig(
+            snapshot_every_s=snapshot_every_s, lease_s=lease_s, outwaits_previous_session=outwait_previous_session
+        )
         self._sync = arguments.member("sync", SyncMode, sync)
         self._tls, self._insecure, self._joining = tls, insecure, joining
         self._tables, self._on_failure, self._bind = tables, on_failure, bind
         self.on_message: Callable[[str, bytes], None] | None = None
+        self.on_change: Callable[[], None] = lambda: None
         self._wakeups = WakeupChains()
         self._calls = LedgerCalls(self._send, self._wakeups)
         self._raft: RaftThread | None = None
@@ -168,6 +176,7 @@ class KeyService(KeyCalls, KeyReads):
                 wakeups=self._wakeups,
                 on_failure=self._on_failure,
                 on_message=self._deliver,
+                on_change=self._changed,
                 bind=self._bind,
             )
         except BaseException:
@@ -253,6 +262,9 @@ class KeyService(KeyCalls, KeyReads):
             raise InvalidArgument(f"the message has {len(data)} bytes, and the limit is {MESSAGE_BYTES_MAX}")
         if self._raft is not None:
             self._raft.send(arguments.text("peer", peer), data)
+
+    def _changed(self) -> None:
+        self.on_change()
 
     def _deliver(self, peer: str, data: bytes) -> None:
         if (on_message := self.on_message) is not None:

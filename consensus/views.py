@@ -35,6 +35,8 @@ class SessionView:
         open: Whether the session is open.
         renewals: How many times its lease has been renewed.
         claims: The number of its claims that are held or in doubt.
+        claims_at_close: That number when the session was closed, or 0 while it is open. On a node that has loaded a
+            snapshot since, it is the number in the snapshot.
     """
 
     number: int
@@ -42,6 +44,7 @@ class SessionView:
     open: bool
     renewals: int
     claims: int
+    claims_at_close: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -24,6 +24,7 @@ navigation = {
             "use/handlers",
             "use/typed-arguments",
             "use/batch-handlers",
+            "use/models",
             "use/submitting",
             "use/guarantees",
             "use/checks",

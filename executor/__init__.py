@@ -41,6 +41,8 @@ from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries
 from quorate.executor.languages.find_java import find_java
 from quorate.executor.retries import Again, GiveUp, Retry, decide, fault_of
 from quorate.executor.stats import (
+    AdaptiveLimit,
+    Bottleneck,
     ExecutorStatistics,
     HandlerRuns,
     HandlerStatistics,
@@ -73,9 +75,11 @@ if TYPE_CHECKING:
 
 __all__ = [
     "PAYLOAD_BYTES_MAX",
+    "AdaptiveLimit",
     "Again",
     "Answer",
     "Batch",
+    "Bottleneck",
     "Call",
     "Capacity",
     "CheckResult",

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -81,6 +82,7 @@ class Executor:
             millisecond.
         on_labels: Called with new or changed labels. A label is the lane that measurements have chosen for a handler.
         on_progress: Called with the reports that handlers make through `Context.progress`.
+        on_output: Called up to twice per second with `(key, text)` pairs: the end of what running tasks have printed.
         on_capacity: Called when `capacity` may have grown, other than through a reported outcome. If you set it, the
             executor assumes that you keep the backlog and offer only as many tasks as `capacity` allows. An offered
             task that cannot start soon, for example because its handler was paused or turned out to be slow, then ends
@@ -91,12 +93,16 @@ class Executor:
             stderr in this format, tagged with their task.
         worker_memory_mb: Memory limit of each worker process and its subprocesses, in megabytes. A worker that exceeds
             it is killed, and its running tasks end as `Status.DIED` with the reason. By default there is no limit.
+        memory_mb: Megabytes that the executor, its workers and their programs should use together. Fewer tasks are
+            started as the use approaches it. The limits of the machine and the control group always apply.
+        gather_gap_s: If set, a batch that is not full starts once no task has been offered for this many seconds. Use
+            it if batches fill in your own backlog.
 
     Attributes:
         handlers: Declarations of the loaded handlers, by name. Do not modify this dictionary.
 
     Raises:
-        ExecutorError: The operating system is not Linux, or `workers` or `worker_memory_mb` is less than 1.
+        ExecutorError: The operating system is not Linux, or `workers` or a memory limit is less than 1.
     """
 
     def __init__(
@@ -110,18 +116,22 @@ class Executor:
         on_run_times: Callable[[list[tuple[int, float]]], None] | None = None,
         on_labels: Callable[[list[Label]], None] | None = None,
         on_progress: Callable[[list[Progress]], None] | None = None,
+        on_output: Callable[[list[tuple[int, str]]], None] | None = None,
         on_capacity: Callable[[], None] | None = None,
         limits: Limits | None = None,
         guarantee: Guarantee = Guarantee.AT_LEAST_ONCE,
         task_log: LogForm | None = None,
         worker_memory_mb: int | None = None,
+        memory_mb: int | None = None,
+        gather_gap_s: float | None = None,
     ) -> None:
         if (why := needs_linux("an executor")) is not None:
             raise ExecutorError(why)
         if workers is not None and workers < 1:
             raise ExecutorError(f"workers is {workers}; an executor needs at least 1")
-        if worker_memory_mb is not None and worker_memory_mb < 1:
-            raise ExecutorError(f"worker_memory_mb is {worker_memory_mb}; give at least 1, or None for no limit")
+        for name, megabytes in (("worker_memory_mb", worker_memory_mb), ("memory_mb", memory_mb)):
+            if megabytes is not None and megabytes < 1:
+                raise ExecutorError(f"{name} is {megabytes}; give at least 1, or None for no limit")
         cores = gauges.cores()
         self.handlers: dict[str, Handler] = {}
         self._limits = Limits() if limits is None else limits
@@ -139,6 +149,7 @@ class Executor:
                 run_times=None if on_run_times is None else self._report_run_times,
                 labels=on_labels,
                 progress=on_progress,
+                output=on_output,
                 capacity=on_capacity,
             ),
             workers=max(WORKERS_MIN, cores) if workers is None else workers,
@@ -147,6 +158,8 @@ class Executor:
             guarantee=guarantee,
             task_log=task_log,
             worker_memory_mb=worker_memory_mb,
+            memory_mb=memory_mb,
+            gather_gap_s=math.inf if gather_gap_s is None else gather_gap_s,
         )
         self._start_lock = threading.Lock()
         self._is_started = False
@@ -199,6 +212,7 @@ class Executor:
         """Shut down gracefully. The executor cannot be started again.
 
         Tasks that have not started end as `Status.RETURNED`. The call returns within about `grace_s` plus 10 seconds.
+        If a remote worker does not stop a task that has a lease, the call also waits until that lease has expired.
 
         Args:
             grace_s: Seconds that running tasks get to finish before their processes are killed.
@@ -211,7 +225,8 @@ class Executor:
         with contextlib.suppress(ExecutorStopped):
             self._intake.post(partial(self._owner.commands.stop, grace_s))
         if self._owner.thread.is_alive() and self._owner.thread is not threading.current_thread():
-            self._owner.thread.join(grace_s + STOP_MARGIN_S)
+            lease_s = 0.0 if self._remote_workers is None else self._remote_workers.return_s  # a lease's maximum
+            self._owner.thread.join(grace_s + lease_s + STOP_MARGIN_S)
         while self._listeners:
             self._listeners.pop().stop()
 
@@ -539,6 +554,11 @@ class Executor:
         return self._owner.supervisor.fork_server_pid
 
     zygote_pid = fork_server_pid  # alias for compatibility with 0.1
+
+    @property
+    def failure(self) -> str | None:
+        """The error that has stopped this executor or kept it from starting, or `None`."""
+        return self._owner.failure
 
     @property
     def limits(self) -> Limits:

@@ -155,6 +155,8 @@ class OwnerCommands:
         running, limit = (0, UNLIMITED) if usage is None else (usage.running, usage.limit)
         lane = self._scheduler.labels.lane(handler, kind)
         place = TaskPlace(handler_running=running, handler_max=0 if limit == UNLIMITED else limit, lane=lane)
+        if usage is not None:
+            place = replace(place, adaptive_limit=usage.adaptive_limit)
         for runner_number, task_number in self._scheduler.find({seq}):
             runner = self._supervisor.runners[runner_number]
             since_s = dict(runner.running()).get(task_number)
@@ -163,7 +165,7 @@ class OwnerCommands:
         return place
 
     def statistics(self) -> ExecutorStatistics:
-        counts = self._outcomes.counts
+        counts, usages = self._outcomes.counts, self._scheduler.backlog.usage_by_handler
         supervised = self._supervisor.runners
         # The scheduler reports each runner's load, and the supervisor knows its process ID.
         runners = tuple(
@@ -180,4 +182,5 @@ class OwnerCommands:
             died=counts[Status.DIED],
             runners=runners,
             asked=self._outcomes.finished_checks,
+            adaptive_limits={name: limit for name, usage in usages.items() if (limit := usage.adaptive_limit)},
         )

@@ -21,7 +21,7 @@ import logging
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 from quorate.executor.engine.callbacks import Callbacks
@@ -44,6 +44,7 @@ from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.runners.messages import WorkerReady, parse_message
 from quorate.executor.runners.runner import Runner
 from quorate.executor.runners.supervisor import RunnerSupervisor
+from quorate.executor.scheduling.capacity_view import FAILED_STARTS_MAX
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.system.gauges import Gauges
 from quorate.executor.task import Limits, LogForm, Status, Task
@@ -58,6 +59,7 @@ GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use a
 # killed, but no sooner than `DRAIN_S` after the drain started and `HOOKS_S` after its last task.
 DRAIN_S = 10.0
 HOOKS_S = 2.0  # at shutdown, stop hooks also get this long after the grace period
+UNTRIED_S = 2.0  # a runner that exits this soon after it was ready, without a task, has failed to start
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
 
 
@@ -85,6 +87,8 @@ class OwnerThread:
         guarantee: Guarantee,
         task_log: LogForm | None,
         worker_memory_mb: int | None,
+        memory_mb: int | None,
+        gather_gap_s: float,
     ) -> None:
         self.failure: str | None = None
         self.is_up = threading.Event()
@@ -102,6 +106,7 @@ class OwnerThread:
             limits=limits,
             source=sources[0],
             uses_admission=callbacks.capacity is not None,
+            gather_gap_s=gather_gap_s,
         )
         self._outcomes = OutcomeTracker(self.scheduler, separate_done=callbacks.done is not None)
         self.versions = SourceVersions(sources[0])
@@ -117,7 +122,7 @@ class OwnerThread:
         self._taken_items: deque[Item] = deque()  # taken from the intake, and still to be handled in this turn
         self._next_tick_s = 0.0
         self._next_gauges_s = 0.0
-        self._gauges = Gauges()
+        self._gauges = Gauges(memory_mb=memory_mb)
 
     # The thread.
 
@@ -254,8 +259,8 @@ class OwnerThread:
             supervisor.runners[runner_number].kill(reason)
         if now >= self._next_gauges_s:
             self._next_gauges_s = now + (IDLE_GAUGES_S if scheduler.is_idle else GAUGES_S)
-            memory_share = self._gauges.memory_share(sum(each.rss_bytes for each in supervisor.runners.values()))
-            scheduler.update_pressure(memory_share, self._gauges.cpu_pressure(), now)
+            memory = self._gauges.memory(sum(each.rss_bytes for each in supervisor.runners.values()))
+            scheduler.update_pressure(memory, self._gauges.cpu_pressure(), now)
 
     # The scheduler's instructions.
 
@@ -314,16 +319,19 @@ class OwnerThread:
         self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)
         any_started = any(status is not Status.RETURNED for _, status in statuses)
         # The scheduler backs off before it replaces a runner that exited early. An exit is early if the runner never
-        # became ready, or if it was not draining and had tasks, but started none of them.
-        died_before_tasks = bool(task_numbers) and not any_started and runner.drain_started_at_s is None
+        # became ready, or if it crashed with tasks that it had not started, or without tasks just after it was ready.
+        is_untried = now - runner.untried_since_s < UNTRIED_S
+        died_before_tasks = (is_untried or bool(task_numbers)) and not any_started and runner.drain_started_at_s is None
         is_early = not runner.is_ready or died_before_tasks
         why = runner.refusal or f"{name} ended ({how})"  # `refusal` is the error that the runner itself reported
         runner.close()
-        self.scheduler.gone(runner.number, now, early=is_early, why=why)
+        failed_starts = self.scheduler.gone(runner.number, now, early=is_early, why=why)
         if runner.drain_started_at_s is not None or self.commands.grace_ends_at_s is not None:
             return
         if runner.is_ready:
             log.warning("runner %d: %s", runner.number, why if runner.killed is None else runner.killed.why)
+            if is_early and failed_starts >= FAILED_STARTS_MAX:
+                self._start_failed(runner.source, f"its workers keep ending before their first task ({how})")
         else:
             kill_detail = "" if runner.killed is None else f": {runner.killed.why}"
             default_reason = f"a worker ended before it was ready ({how}){kill_detail}"
@@ -340,9 +348,14 @@ class OwnerThread:
         deadline_s = time.monotonic() + EXIT_WAIT_S
         for runner in tuple(self.supervisor.runners.values()):
             runner.kill(STOPPED)
+            deadline_s = max(deadline_s, runner.may_outlive_kill_until_s)
         while self.supervisor.is_any_alive and time.monotonic() < deadline_s:
             self.supervisor.wait(ENDING_TICK_S, time.monotonic)
             now = time.monotonic()
+            # Remote workers report through the intake, and their sessions end on a tick.
+            self._accept_remaining(self._intake.take(), now)
+            if self.on_tick is not None:
+                _run_logged(partial(self.on_tick, now))
             ended = self.supervisor.take_exited(now)
             _run_logged(partial(self._dispatch_all, now))
             for runner in ended:
@@ -350,12 +363,16 @@ class OwnerThread:
         now = time.monotonic()
         for runner in tuple(self.supervisor.runners.values()):
             _run_logged(partial(self._handle_exit, runner, now))
-        self._taken_items.extend(self._intake.close())
-        while self._taken_items:
-            _run_logged(partial(self._accept, self._taken_items.popleft(), now))
+        self._accept_remaining(self._intake.close(), now)
         self._reporter.report(is_last=True)
         if self._intake.unfinished_tasks:
             log.error("%d tasks were left without an outcome", self._intake.unfinished_tasks)
+
+    def _accept_remaining(self, items: Iterable[Item], now: float) -> None:
+        """Handle items during the shutdown, when tasks are only returned."""
+        self._taken_items.extend(items)
+        while self._taken_items:
+            _run_logged(partial(self._accept, self._taken_items.popleft(), now))
 
 
 def _run_logged(step: Callable[[], None]) -> None:

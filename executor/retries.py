@@ -68,8 +68,8 @@ def stored_name(name: str) -> str:
 
 
 _DIED_CLASSES = class_names(TaskDied)
-# The rules under which a worker crash can be counted: `TaskDied` and its bases, by full name and by bare name.
-CRASH_RULES = frozenset({*_DIED_CLASSES, *(each.rpartition(".")[2] for each in _DIED_CLASSES)})
+# The rules under which a failed batch or a worker crash is counted. A policy may name `TaskDied` by its bare name.
+SETBACK_RULES = frozenset({SHARED, _DIED_CLASSES[0], TaskDied.__name__})
 _TIMED_OUT_CLASSES = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
 
 

@@ -7,7 +7,9 @@ A *check* is a function that tells whether a task's effect has already happened.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import NamedTuple
 
 from quorate.executor.histogram import Histogram
 from quorate.executor.task import Form, Lane
@@ -26,6 +28,7 @@ class LaneStatistics:
         mean_s: Mean run time of recent tasks, in seconds.
         median_wait_s: Median time that recent tasks spent in the queue, in seconds.
         waits_since_s: The `time.monotonic` time at which the oldest queued task was stored, or 0 if there is none.
+        started: Number of tasks sent to workers since the executor started.
     """
 
     queued: int
@@ -36,6 +39,7 @@ class LaneStatistics:
     mean_s: float = 0.0
     median_wait_s: float = 0.0
     waits_since_s: float = 0.0
+    started: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,6 +84,52 @@ class HandlerRuns:
     waits: Histogram
 
 
+class Bottleneck(StrEnum):
+    """Why the executor limits a handler's concurrency.
+
+    Attributes:
+        SERVICE: The service that its tasks call is saturated.
+        CPU: The programs that its tasks start use all cores.
+        MEMORY: The programs that its tasks start fill the memory.
+    """
+
+    SERVICE = "service"
+    CPU = "cpu"
+    MEMORY = "memory"
+
+    @property
+    def why(self) -> str:
+        """The reason as a clause about the handler."""
+        return {
+            Bottleneck.SERVICE: "the service that it calls is saturated",
+            Bottleneck.CPU: "its programs use all cores",
+            Bottleneck.MEMORY: "its programs fill the memory",
+        }[self]
+
+
+class AdaptiveLimit(NamedTuple):
+    """A concurrency limit that the executor has found by itself.
+
+    Attributes:
+        tasks: How many tasks of the handler may run.
+        bottleneck: What would prevent more from making progress.
+    """
+
+    tasks: int
+    bottleneck: Bottleneck
+
+
+class MemoryUse(NamedTuple):
+    """The memory that an executor and its workers use, and the limit that they are closest to."""
+
+    used_bytes: int
+    limit_bytes: int
+
+    @property
+    def share(self) -> float:
+        return self.used_bytes / self.limit_bytes
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskPlace:
     """The status of an unfinished task in the executor, as returned by `Executor.place`.
@@ -90,6 +140,7 @@ class TaskPlace:
         handler_running: Number of running tasks of the same handler.
         handler_max: The handler's concurrency limit, or 0 if there is none.
         lane: The lane that this executor currently assigns to the task.
+        adaptive_limit: The executor's own limit on the handler, if it holds tasks back.
     """
 
     running_s: float | None = None
@@ -97,6 +148,7 @@ class TaskPlace:
     handler_running: int = 0
     handler_max: int = 0
     lane: Lane | None = None
+    adaptive_limit: AdaptiveLimit | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,6 +208,7 @@ class ExecutorStatistics:
         died: Number of runs that ended as `DIED`.
         runners: The status of each runner.
         asked: Number of calls of checks, which the other counts exclude.
+        adaptive_limits: By handler, the executor's own limits that hold tasks back.
     """
 
     lanes: Mapping[Lane, LaneStatistics]
@@ -166,3 +219,4 @@ class ExecutorStatistics:
     died: int
     runners: tuple[RunnerStatistics, ...] = ()
     asked: int = 0
+    adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)

@@ -14,9 +14,9 @@ from concurrent.futures import wait
 from functools import partial
 from typing import Any
 
-from quorate.executor.encoding.payload import encode_arguments
 from quorate.executor.engine.intake import Intake
 from quorate.executor.errors import ExecutorError, ExecutorStopped
+from quorate.executor.handlers.annotated_parameters import encode_for
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
@@ -71,7 +71,7 @@ class SubmittedRuns:
         name = self._handler_name(function, located)
         seq = next(self._seqs)
         future = TaskFuture(partial(self._cancel_run, seq))
-        task = Task(seq=seq, key=-seq, attempt=1, handler=name, arguments=encode_arguments(args, kwargs))
+        task = Task(seq=seq, key=-seq, attempt=1, handler=name, arguments=encode_for(function, args, kwargs))
         self._futures[seq] = future, task
         try:
             self._intake.offer([task], wait=True)

@@ -151,6 +151,8 @@ class Task(NamedTuple):
         answered: Number of earlier attempts that reported a failure, as opposed to losing their process.
         trace: The W3C `traceparent` of the submit, or an empty string.
         metadata: Opaque bytes from the submitter, which the handler sees as `context.metadata`.
+        setbacks: Number of earlier attempts whose worker died or whose whole batch failed. The executor keeps such a
+            task apart from others. By default, every earlier attempt that was not `answered` counts.
     """
 
     seq: int
@@ -166,6 +168,7 @@ class Task(NamedTuple):
     answered: int = 0
     trace: str = ""
     metadata: bytes = b""
+    setbacks: int | None = None
 
 
 class Sample(NamedTuple):

@@ -28,9 +28,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
+from quorate.executor.annotations import signature_of
 from quorate.executor.context import Context
-from quorate.executor.encoding.payload import decode_value, encode_arguments, encode_value
+from quorate.executor.encoding.payload import decode_value, encode_value
 from quorate.executor.errors import HandlerError, TimeLimitExceeded
+from quorate.executor.handlers.annotated_parameters import encode_for
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
 from quorate.executor.task import Answer, CheckResult, Progress, Sample
@@ -105,7 +107,7 @@ def run(
         report=lambda done, total, note: reports.append(Progress(seq=0, key=key, done=done, total=total, note=note)),
     )
     try:
-        encoded = encode_arguments(args, kwargs)
+        encoded = encode_for(function, args, kwargs)
         if call.batch is None:
             positional, named = call.arguments(encoded, lambda: context)
         else:
@@ -171,7 +173,7 @@ def check(
     call = HandlerCall(registration, registration.declaration.name)
     context = Context(key=key, attempt=attempt, handler=call.handler, kind=kind)
     try:
-        positional, named = call.arguments(encode_arguments(args, kwargs), lambda: context)
+        positional, named = call.arguments(encode_for(function, args, kwargs), lambda: context)
     except InvalidCall as invalid:
         return CheckResult(Answer.UNKNOWN, str(invalid))
     limit_s = timeout_s if timeout_s is not None else call.timeout_s
@@ -188,7 +190,7 @@ def _registered(function: Callable[..., Any]) -> RegisteredHandler:
         if qualified_name(each.function) == qualified_name(function):
             is_async = inspect.iscoroutinefunction(function)  # a decorator above @handler may change it
             return replace(each, function=function, declaration=replace(each.declaration, is_async=is_async))
-    signature = inspect.signature(function)
+    signature = signature_of(function)
     return RegisteredHandler(
         declaration=Handler(
             name=getattr(function, "__name__", "function"), is_async=inspect.iscoroutinefunction(function)

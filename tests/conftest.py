@@ -10,6 +10,7 @@ import os
 import tempfile
 import uuid
 from collections.abc import Generator, Iterator
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -20,10 +21,11 @@ from hypothesis import HealthCheck, settings
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
-from tests import shared_broker
+from tests import cpu_shares, shared_broker
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
 BROKER_FOLDER = pytest.StashKey[Path]()
+CPU_GROUPS = pytest.StashKey[Path]()
 LONG_TIMEOUT_S = 300  # files with shorter timeouts keep their order, so that a folder can share its fixtures
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
@@ -37,17 +39,22 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci" if REQUIRE_ALL e
 def pytest_configure(config: pytest.Config) -> None:
     if hasattr(config, "workerinput"):  # a worker of pytest-xdist
         config.stash[BROKER_FOLDER] = Path(config.workerinput["broker_folder"])
-        # Linux shares the CPU equally among sessions, and every node has its own. In one session, all workers and
-        # their executors together would get no more time than a single node.
+        config.stash[CPU_GROUPS] = Path(config.workerinput["cpu_groups"])
         os.setsid()
+        cpu_shares.join(Path(f"{config.stash[CPU_GROUPS]}-{config.workerinput['workerid']}"), os.getpid())
     else:
-        folder = config.stash[BROKER_FOLDER] = Path(tempfile.mkdtemp(prefix="quorate-tests-kafka-"))
+        folder = config.stash[BROKER_FOLDER] = Path(tempfile.mkdtemp(prefix=f"{cpu_shares.NAME_PREFIX}kafka-"))
+        stack = ExitStack()
+        groups = cpu_shares.managed_groups(folder.name, has_workers=bool(config.getoption("numprocesses", None)))
+        config.stash[CPU_GROUPS] = stack.enter_context(groups)
+        config.add_cleanup(stack.close)  # runs last, when the broker has exited
         config.add_cleanup(partial(shared_broker.remove, folder))
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_configure_node(node: Any) -> None:
     node.workerinput["broker_folder"] = str(node.config.stash[BROKER_FOLDER])
+    node.workerinput["cpu_groups"] = str(node.config.stash[CPU_GROUPS])
 
 
 @pytest.hookimpl(trylast=True)
@@ -77,7 +84,8 @@ def kafka(request: pytest.FixtureRequest) -> str:
     if address := os.environ.get("QUORATE_KAFKA"):
         return address
     request.getfixturevalue("kafka_parts")
-    return shared_broker.start_or_attach(request.config.stash[BROKER_FOLDER])
+    stash = request.config.stash
+    return shared_broker.start_or_attach(stash[BROKER_FOLDER], Path(f"{stash[CPU_GROUPS]}-broker"))
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.engine.members.node_grants import NodeCondition, NodeGrants
-from quorate.cluster.engine.tables.partitions import PartitionsTable
+from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.consensus.ledger.machine import LedgerMachine
 from tests.ledger_driver import Driver
 

@@ -6,6 +6,7 @@ pytest process stops it at the end of the run.
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -13,17 +14,20 @@ from pathlib import Path
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
+from tests import cpu_shares
 
 HEAP_MB = 1536  # it holds the topics of several hundred clusters by the end of a run
 LOCK_S = 120.0
 
 
-def start_or_attach(folder: Path) -> str:
+def start_or_attach(folder: Path, cpu_group: Path) -> str:
     """Return the address of the broker in `folder`, and start the broker first if it is not running."""
     with exclusive_lock(folder / "start.lock", LOCK_S):
         if DevBroker.attach(folder) is None:
             # In a process of its own, because Python warns about a child that is still running when its parent exits.
-            subprocess.run([sys.executable, "-P", __file__, str(folder)], check=True)
+            subprocess.run(
+                [sys.executable, "-m", __name__, str(folder), str(cpu_group)], cwd=Path(__file__).parents[1], check=True
+            )
     broker = DevBroker.attach(folder)
     assert broker is not None, f"the shared broker has exited: see {folder}"
     return broker.bootstrap
@@ -37,4 +41,5 @@ def remove(folder: Path) -> None:
 
 
 if __name__ == "__main__":
+    cpu_shares.join(Path(sys.argv[2]), os.getpid())
     DevBroker(Path(sys.argv[1]), heap_mb=HEAP_MB).start()

@@ -1,1 +1,1 @@
-"""Individual measurements that a benchmark combines into its report."""
+"""Individual measurements that a benchmark combines into its report. `__main__.py` is the benchmark of real work."""

@@ -55,7 +55,6 @@ def take_over(kafka: str, directory: Path, *, claims: int, kill_leader: bool = F
     with running_cluster(directory / "cluster", HANDLERS, kafka, prefix=prefix) as running:
         client = running.client
         client.set_limit("loop-tasks", LOOP_TASKS)
-        # No warm-up task: once a task has finished, the handler gets an adaptive concurrency limit that starts at 16.
         views = client.nodes()
         victim = next(view for view in views if view.is_leader == kill_leader)
         others = [view for view in views if view is not victim]

@@ -23,10 +23,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from quorate.cluster.celery import alias, results
 from quorate.cluster.celery.beat import django_beat
-from quorate.cluster.celery.beat.schedules import Entry, entry_of, prefix_of, schedule_of
+from quorate.cluster.celery.beat.schedules import Entry, entry_of, prefix_of, schedule_of, warn_of_ignored_keys
 from quorate.cluster.celery.beat.time_zone import zone_of
 from quorate.cluster.celery.canvas import Signature, is_batchable
-from quorate.cluster.celery.connection import Connection
+from quorate.cluster.celery.connection import SCHEME, Connection
 from quorate.cluster.celery.control import Control
 from quorate.cluster.celery.current import applications, find_app, make_current
 from quorate.cluster.celery.differences import warn_once
@@ -39,9 +39,9 @@ from quorate.cluster.celery.settings import HANDLER_SETTINGS, Settings
 from quorate.cluster.celery.signaling import worker_signals
 from quorate.cluster.celery.signaling.dispatch import ApplicationSignal
 from quorate.cluster.celery.task import Task as BaseTask
-from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.schedule import Schedule
-from quorate.executor.handlers.hooks import on_modules_loaded, on_worker_start, on_worker_stop
+from quorate.executor.handlers.hooks import is_checking, on_modules_loaded, on_worker_start, on_worker_stop
 from quorate.executor.handlers.registry import qualified_name
 
 if TYPE_CHECKING:
@@ -329,7 +329,11 @@ class Celery:
             # The settings name django-celery-beat, yet `database` is None, so this process lacks the import alias.
             raise Refused(f"the schedules from the database would be removed, because {django_beat.NEEDS_ALIAS}")
         else:
-            desired = entry_schedules
+            desired = []
+            for entry, schedule in zip(entries.values(), entry_schedules, strict=True):
+                warn_of_ignored_keys(entry, used=("enabled",))
+                if entry.columns.get("enabled", True):
+                    desired.append(schedule)
         removed = sorted(set(existing) - {schedule.name for schedule in desired})
         # `add_made` stores a ready-made `Schedule` in the cluster, and returns whether it was new or different.
         changed = [schedule.name for schedule in desired if schedules.add_made(schedule, replace=True)]
@@ -411,6 +415,19 @@ def load_applications() -> None:
     """Import the task modules of all applications at worker start, even of applications that those modules create."""
     for app in applications:
         app._finish_loading()
+        _report_other_broker(app)
+
+
+def _report_other_broker(app: Celery) -> None:
+    """Report a broker such as Redis. A node still starts with it, because only tasks that submit tasks are affected."""
+    try:
+        if not app.conf.task_always_eager:
+            app.connection.addresses()
+    except SettingsError as error:
+        problem = f"{app!r} cannot submit tasks from this node (set CELERY_BROKER_URL={SCHEME}:// for it): {error}"
+        if is_checking():
+            raise SettingsError(problem) from None
+        warn_once(problem)
 
 
 @on_worker_start

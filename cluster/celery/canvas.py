@@ -163,9 +163,11 @@ class GroupResult:
     def completed_count(self) -> int:
         return sum(result.successful() for result in self.results)
 
-    def revoke(self, terminate: bool = False, **unused: object) -> None:
+    def revoke(
+        self, connection: object = None, terminate: bool = False, signal: object = None, **unused: object
+    ) -> None:
         for result in self.results:
-            result.revoke(terminate)
+            result.revoke(connection, terminate)
 
     def __len__(self) -> int:
         return len(self.results)

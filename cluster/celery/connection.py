@@ -30,13 +30,17 @@ class Connection:
         self._client: Client | None = None
         self._lock = threading.Lock()
 
+    def addresses(self) -> str:
+        """Return the addresses in the current broker setting, or "" if it has none. Raises `SettingsError`."""
+        override = os.environ.get("CELERY_BROKER_URL", "")  # wins over the setting, as in Celery
+        return addresses_of(override if override.startswith(f"{SCHEME}://") else self._broker())
+
     @property
     def client(self) -> Client:
         """The client for the current broker setting. Raises `SettingsError`."""
         from quorate.cluster.client.client import Client
 
-        override = os.environ.get("CELERY_BROKER_URL", "")  # wins over the setting, as in Celery
-        addresses = addresses_of(override if override.startswith(f"{SCHEME}://") else self._broker())
+        addresses = self.addresses()
         with self._lock:
             if self._client is None or addresses != self._addresses:
                 warn_of_foreign_tasks()  # those declared with the real Celery, which Quorate does not run

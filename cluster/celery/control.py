@@ -33,15 +33,33 @@ class Control:
     def __init__(self, app: Application) -> None:
         self._app = app
 
-    def revoke(self, task_id: object, terminate: bool = False, **unused: object) -> None:
-        """Revoke one task or several, as `AsyncResult.revoke` does."""
+    def revoke(
+        self,
+        task_id: object,
+        destination: object = None,
+        terminate: bool = False,
+        signal: object = None,
+        **unused: object,
+    ) -> None:
+        """Revoke one task or several on all nodes, as `AsyncResult.revoke` does."""
+        terminate = terminate or destination is True  # the position of `terminate` in version 0.3
         for one in task_id if isinstance(task_id, Iterable) and not isinstance(task_id, str) else [task_id]:
-            AsyncResult(one, connection=self._app.connection).revoke(terminate)
+            AsyncResult(one, connection=self._app.connection).revoke(terminate=terminate)
 
     def inspect(
-        self, destination: str | Sequence[str] | None = None, pattern: str | None = None, **unused: object
+        self,
+        destination: str | Sequence[str] | None = None,
+        timeout: object = None,
+        callback: object = None,
+        connection: object = None,
+        app: object = None,
+        limit: object = None,
+        pattern: str | None = None,
+        **unused: object,
     ) -> Inspect:
         """Return an `Inspect` for the nodes whose worker names are in `destination` and match the glob `pattern`."""
+        if isinstance(timeout, str):  # the position of `pattern` in version 0.3
+            pattern = timeout
         return Inspect(self._app, destination, pattern)
 
     def ping(self, destination: Sequence[str] | None = None, timeout: object = None, **unused: object) -> list[Any]:

@@ -1,7 +1,6 @@
 """The exceptions that Celery applications raise and catch, under Celery's names.
 
-Most are aliases of Quorate's own exceptions. Inside a task, `SoftTimeLimitExceeded` is a `BaseException`, so
-`except Exception` does not catch it.
+Most are aliases of Quorate's own exceptions. `SoftTimeLimitExceeded` catches the exceptions of both time limits.
 """
 
 from __future__ import annotations

@@ -138,12 +138,15 @@ class AsyncResult:
         """Return whether the state is FAILURE."""
         return self.state == states.FAILURE
 
-    def revoke(self, terminate: bool = False, **unused: object) -> None:
+    def revoke(
+        self, connection: object = None, terminate: bool = False, signal: object = None, **unused: object
+    ) -> None:
         """Prevent the task from starting or being retried.
 
         A running attempt continues. With `terminate=True` it is interrupted, and killed if it has not stopped after one
         second.
         """
+        terminate = terminate or connection is True  # the position of `terminate` in version 0.3
         if known_key(self.id) is None:
             return
         # The task's state and name before the cancellation are needed only for the signal.
@@ -240,7 +243,9 @@ class EagerResult(AsyncResult):
     def traceback(self) -> str | None:
         return self._traceback
 
-    def revoke(self, terminate: bool = False, **unused: object) -> None:
+    def revoke(
+        self, connection: object = None, terminate: bool = False, signal: object = None, **unused: object
+    ) -> None:
         """Do nothing, because the task has already run."""
 
 

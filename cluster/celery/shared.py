@@ -53,7 +53,7 @@ class SharedTask:
     def register_with(self, app: Celery) -> None:
         """Create the task in `app`, and forward to that task from now on."""
         vars(self)["_task"] = app.add_task(self._function, self._options)
-        note_function(self, self._task.name, None)  # lets `Client.submit` accept this proxy
+        note_function(self, self._task.name)  # lets `Client.submit` accept this proxy
 
     def _get_current_object(self) -> Any:
         return self._task

@@ -35,6 +35,7 @@ from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 from quorate.executor import TimeLimitExceeded, decode_arguments
+from quorate.executor.annotations import signature_of
 from quorate.executor.context import NOTE_CHARS_MAX
 from quorate.executor.handlers.registry import registered
 from quorate.executor.worker_process.call_here import call_here
@@ -185,7 +186,7 @@ class Task:
                 raise TypeError(f"{self.name}: {error}") from None
 
     def _signature(self) -> inspect.Signature:
-        return inspect.signature(self.run, follow_wrapped=False)
+        return signature_of(self.run, follow_wrapped=False)
 
     def apply(
         self,

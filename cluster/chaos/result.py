@@ -58,6 +58,7 @@ class RunResult:
             "lost_with_brokers": count_lost_in_failovers(self.history),
             "offset_samples": len(self.history.offset_samples),
             "released_backlog": count_released_backlog(self.history),
+            "dead_retries": self.history.dead_retries,
             "recovery_p50_s": round(statistics.median(recovery_s), 3) if recovery_s else None,
             "recovery_longest_s": round(max(recovery_s), 3) if recovery_s else None,
             "broken": {
@@ -87,6 +88,8 @@ class RunResult:
         ]
         if values["released_backlog"]:
             lines.append(f"backlog: {values['released_backlog']} rate-limited tasks waited until the faults were over")
+        if values["dead_retries"]:
+            lines.append(f"dead-letter queue: {values['dead_retries']} tasks were retried")
         if values["lost_with_brokers"]:
             lines.append(
                 f"{values['lost_with_brokers']} tasks were lost in a broker failover, which `--acks 1` allows; "

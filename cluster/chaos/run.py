@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -26,10 +26,9 @@ from functools import partial
 from pathlib import Path
 
 from quorate.cluster.chaos.brokers import Brokers
-from quorate.cluster.chaos.checking.history import History, InjectedFault, TaskType
-from quorate.cluster.chaos.checking.leaks import excessive_resource_use, leftover_processes
+from quorate.cluster.chaos.checking.history import History, InjectedFault
+from quorate.cluster.chaos.checking.leaks import leftover_processes
 from quorate.cluster.chaos.checking.offset_sampler import OffsetSampler
-from quorate.cluster.chaos.checking.queries import is_settled, keys_at_risk
 from quorate.cluster.chaos.checking.witness import Witness
 from quorate.cluster.chaos.injection.faults import FailOver, Fault, SetClock, TargetUnavailable
 from quorate.cluster.chaos.injection.kinds import KINDS, MULTI_BROKER_KINDS
@@ -38,35 +37,30 @@ from quorate.cluster.chaos.injection.maintenance import maintain
 from quorate.cluster.chaos.injection.network import PROXY_HOST, Network
 from quorate.cluster.chaos.injection.plan import PlannedFault, Target, plan_faults
 from quorate.cluster.chaos.load.bank import OPENING_CENTS, create_sqlite_bank, open_bank, read_bank, without_password
-from quorate.cluster.chaos.load.limits_and_schedule import add_limits_and_schedule, end_schedule, release_backlog
+from quorate.cluster.chaos.load.dead_retries import DeadRetries
+from quorate.cluster.chaos.load.limits_and_schedule import add_limits_and_schedule
 from quorate.cluster.chaos.load.orders import Orders
+from quorate.cluster.chaos.load.remote_workers import RemoteWorkers
 from quorate.cluster.chaos.load.submitter import Submitter
 from quorate.cluster.chaos.load.workload import (
     BACKLOG_TASKS,
     BANK_VARIABLE,
     HANDLERS,
-    LIMIT,
     SPECIAL_VARIABLE,
     backlog_task,
     draw_task,
     read_effects,
 )
+from quorate.cluster.chaos.recovery import CLIENT_TIMEOUT_S, POLL_S, await_recovery
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.chaos.user_config import DEFAULTS, environment_of
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.values.errors import QuorateError, Refused, SettingsError, Unavailable
+from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
-READY_TIMEOUT_S = 30.0  # time for all nodes to become ready after the last fault
-RECOVERY_TIMEOUT_S = 60.0  # time for all tasks to finish after the last fault
-FINAL_LOAD_S = 2.0  # final period of load on the recovered cluster
-POLL_S = 0.5
-CLIENT_TIMEOUT_S = 10.0
 EXTRA_WORKERS = 2  # for the first node, which therefore also runs tasks from the other nodes' partitions
-EXPLAINED_MAX = 5  # how many unfinished tasks the cluster is asked to explain
 PREFIX = "quorate"  # the prefix of the Kafka topic names
 SETTING_PREFIX = "QUORATE_"  # environment variables with this prefix are hidden from the test cluster
 INHERITED_VARIABLES = ("QUORATE_CACHE",)  # the exceptions
@@ -175,8 +169,12 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         submitter.submit_backlog({-number: backlog_task(-number, effects) for number in range(1, BACKLOG_TASKS + 1)})
         submitter.start()
         cleanup.callback(submitter.stop, 0.0)
+        dead_retries = DeadRetries(sandbox.addresses)
+        dead_retries.start()
+        cleanup.callback(dead_retries.stop)
         faults = _inject_faults(run_config, sandbox, submitter, progress)
-        history = _await_recovery(sandbox, submitter, faults, effects, progress)
+        progress("fault injection is complete; waiting for all tasks to finish")
+        history = await_recovery(sandbox, submitter, dead_retries, faults, effects)
     return replace(
         history,
         started_s=started_s,
@@ -193,10 +191,11 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     brokers = Brokers(folder, run_config.brokers, listeners, PROXY_HOST)
     kafka = [brokers.addresses_of(listener) for listener in listeners]
     modules = [HANDLERS, *([run_config.module] if run_config.module else [])]
-    # Simulates clock and disk faults inside each node's processes.
-    machines = SimulatedMachines(folder / "machines", [f"node{number + 1}" for number in range(run_config.nodes)])
+    names = [f"node{number + 1}" for number in range(run_config.nodes)]
+    machines = SimulatedMachines(folder / "machines", names)  # simulates clock and disk faults in each node's processes
+    remote_workers = RemoteWorkers(names, folder)
     workers = run_config.settings.workers or 1
-    special_node = f"node{run_config.nodes}"  # the only node with the handler `chaos_special`
+    special_node = names[-1]  # the only node with the handler `chaos_special`
     cluster = LocalCluster(
         folder,
         run_config.nodes,
@@ -211,6 +210,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
         kafka_by_node=[",".join(addresses) for addresses in kafka],
         environment=lambda name: {
             **machines.environment(name),
+            **remote_workers.environment(name),
             **environment_of(run_config.settings),
             SPECIAL_VARIABLE: "1" if name == special_node else "",
         },
@@ -220,12 +220,15 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     network = cleanup.enter_context(Network(peers, dict(zip(peers, kafka, strict=True))))
     cleanup.callback(brokers.stop)
     brokers.start()
+    cleanup.callback(remote_workers.close)
     cleanup.callback(cluster.down)
     cluster.up()
     orders = Orders(",".join(node["api"] for node in nodes), folder, effects)
     cleanup.callback(orders.close)
     sandbox = Sandbox(cluster, brokers, network, machines, orders, run_config.settings.grace_s)
     cleanup.callback(sandbox.close)
+    with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
+        remote_workers.start(client)
     return sandbox
 
 
@@ -327,82 +330,6 @@ def _inject(planned: PlannedFault, kind: Fault, names: tuple[str, ...], sandbox:
     return InjectedFault(
         kind=kind.name, names=names, began_s=began_s, ended_s=time.time(), trouble=trouble, clock_off_s=max_error_s
     )
-
-
-def _await_recovery(
-    sandbox: Sandbox, submitter: Submitter, faults: Sequence[InjectedFault], effects: Path, progress: Progress
-) -> History:
-    """Wait up to `RECOVERY_TIMEOUT_S` for the cluster to recover and finish all tasks. Return the history so far."""
-    progress("fault injection is complete; waiting for all tasks to finish")
-    deadline = time.monotonic() + RECOVERY_TIMEOUT_S
-    unready_nodes = sandbox.await_ready(time.monotonic() + READY_TIMEOUT_S)
-    backlog_released_s = time.time()
-    with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
-        release_backlog(client, deadline)
-    time.sleep(min(FINAL_LOAD_S, max(0.0, deadline - time.monotonic())))
-    accepts_submits = submitter.stop(max(0.0, deadline - time.monotonic()))
-    if submitter.is_user_task_refused:
-        raise Refused(submitter.refused)
-    # With `acks=1`, a broker failover may lose acknowledged tasks. Do not wait for those.
-    at_risk = keys_at_risk(submitter.accepted, faults)
-    task_types = {submit.key: submit.task_type for submit in submitter.accepted if submit.key not in at_risk}
-    with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
-        states = _await_settled(client, task_types, deadline)
-        unsettled = [
-            key
-            for key, task_type in task_types.items()
-            if not is_settled(task_type, states.get(key, TaskState.UNKNOWN))
-        ]
-        explanations = _explain(client, unsettled[:EXPLAINED_MAX])
-        schedule_firings = end_schedule(client, effects, max(deadline, time.monotonic() + CLIENT_TIMEOUT_S))
-    sandbox.orders.end(partial(read_effects, effects), deadline)
-    return History(
-        accepted=submitter.accepted,
-        effects=(),
-        states=states,
-        explanations=explanations,
-        unready_nodes=unready_nodes,
-        accepts_submits=accepts_submits,
-        refused=submitter.refused,
-        faults=faults,
-        recovery_timeout_s=RECOVERY_TIMEOUT_S,
-        schedule_firings=schedule_firings,
-        cancelled=submitter.cancelled,
-        committed_orders=sandbox.orders.committed,
-        rolled_back_orders=sandbox.orders.rolled_back,
-        outbox_times=sandbox.orders.outbox_times(),
-        concurrency_limit=LIMIT,
-        backlog_released_s=backlog_released_s,
-        leaks=excessive_resource_use(sandbox.processes()),
-    )
-
-
-def _await_settled(client: Client, task_types: Mapping[int, TaskType], deadline: float) -> dict[int, TaskState]:
-    """Return each key's state once all have settled or the deadline passes. Empty if no node answers.
-
-    A task has *settled* if it has finished. A task of the user's handler may also be retrying or awaiting an operator.
-    """
-    states: dict[int, TaskState] = {}
-    unsettled = list(task_types)
-    while unsettled:
-        with suppress(QuorateError):
-            states |= {status.key: status.state for status in client.statuses(unsettled)}
-        unsettled = [key for key in unsettled if not is_settled(task_types[key], states.get(key, TaskState.UNKNOWN))]
-        if time.monotonic() >= deadline:
-            break
-        time.sleep(POLL_S if unsettled else 0.0)
-    return states
-
-
-def _explain(client: Client, keys: Sequence[int]) -> dict[int, str]:
-    """Return the cluster's explanation of why each of these tasks has not finished."""
-    explanations: dict[int, str] = {}
-    for key in keys:
-        try:
-            explanations[key] = " ".join(why.sentence for why in client.explain(key).whys)
-        except QuorateError as error:
-            explanations[key] = str(error)
-    return explanations
 
 
 @contextmanager

@@ -10,18 +10,18 @@ import os
 import signal
 import sys
 
-FORWARDED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
-
 
 def fork_if_pid_1() -> None:
     """Fork if this is PID 1, and return only in the process that runs the command. Call it before starting threads."""
     if os.getpid() != 1:
         return
+    # Not a module constant, because Windows lacks most of these.
+    forwarded = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
     # A signal that arrives during the fork stays pending until the parent knows where to forward it.
-    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED_SIGNALS)
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, forwarded)
     child_pid = os.fork()
     if child_pid:
-        for signum in FORWARDED_SIGNALS:
+        for signum in forwarded:
             signal.signal(signum, lambda received, _frame: os.kill(child_pid, received))
     signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
     if child_pid == 0:

@@ -189,8 +189,9 @@ class Conversation:
                 listed_keys = ", ".join(str(key) for key in unfinished[:KEYS_LISTED_MAX])
                 more = ", .." if len(unfinished) > KEYS_LISTED_MAX else ""
                 failure = yield from self.last_error(unfinished, timeout_s)
+                bound = "up to " if len(unfinished) > len(response.open_keys) else ""  # later parts were not checked
                 raise WaitTimeout(
-                    f"{len(unfinished)} of {len(set(keys))} tasks did not finish within {timeout_s:g} s (keys "
+                    f"{bound}{len(unfinished)} of {len(set(keys))} tasks did not finish within {timeout_s:g} s (keys "
                     f"{listed_keys}{more}): wait again, or check their status{failure}"
                 )
 

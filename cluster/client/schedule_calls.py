@@ -18,7 +18,9 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.timing import wall_ms
 from quorate.cluster.values.views import ScheduleView
-from quorate.executor import PayloadError, encode_arguments
+from quorate.executor import PayloadError
+from quorate.executor.encoding.payload import model_refusal
+from quorate.executor.handlers.annotated_parameters import encode_for
 
 Handle = TypeVar("Handle")
 FIRE_TIMES_SHOWN = 5  # per schedule
@@ -59,9 +61,11 @@ def new_schedule(
     """
     args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
     try:
-        encoded = encode_arguments(args, kwargs)
+        encoded = encode_for(handler, args, kwargs)
     except PayloadError as error:
         raise Refused(f"arguments of schedule {name!r}: {error}") from error
+    if reason := model_refusal(encoded):  # a node would refuse only the firings
+        raise Refused(f"arguments of schedule {name!r}: {reason}")
     return Schedule(
         name=name,
         handler=handler,

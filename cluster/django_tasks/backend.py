@@ -23,7 +23,7 @@ from django.utils import timezone
 from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.django_tasks import api, results
 from quorate.cluster.django_tasks.declaration import declare, declared, load_tasks, require_known
-from quorate.cluster.django_tasks.records import Call
+from quorate.cluster.django_tasks.records import Call, to_stored
 from quorate.cluster.django_tasks.result_ids import ResultId, verified
 from quorate.cluster.values.task import NewTask
 
@@ -103,7 +103,7 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
         now_ms = time.time_ns() // 1_000_000
         secret, *_former_secrets = results.signing_secrets()
         result = results.new_result(task, "", now_ms, args, kwargs)  # its ID is set below, once the key is known
-        new_task = _new_task(task, result.args, result.kwargs, now_ms)
+        new_task = _new_task(task, to_stored(result.args), to_stored(result.kwargs), now_ms)
         mode, database, client = self._options["ENQUEUE"], self._options["DATABASE"], self.client
         if mode == OUTBOX:
             with transaction.atomic(using=database):

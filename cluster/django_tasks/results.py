@@ -17,7 +17,7 @@ from django.utils import timezone
 from django.utils.encoding import force_bytes
 
 from quorate.cluster.django_tasks import api
-from quorate.cluster.django_tasks.records import Run, from_dict
+from quorate.cluster.django_tasks.records import Run, from_dict, from_stored
 from quorate.cluster.django_tasks.result_ids import ResultId
 from quorate.cluster.values.errors import ResultGone
 from quorate.cluster.values.task import TaskState, TaskStatus
@@ -139,6 +139,6 @@ def _dead(client: Client, status: TaskStatus) -> Run:
             if dead.attempts:
                 details["attempts"], details["worker"] = dead.attempts[-1].attempt, dead.attempts[-1].node
             with suppress(PayloadError):  # the task may have failed because of its arguments
-                details["args"], details["kwargs"] = decode_arguments(dead.arguments or b"")
+                details["args"], details["kwargs"] = map(from_stored, decode_arguments(dead.arguments or b""))
     error_class = f"quorate.{name}" if name.startswith(_OWN_ERRORS) else name
     return Run(error_class=error_class, traceback=status.error or "", **details)

@@ -15,7 +15,7 @@ from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 
 from quorate.cluster.django_tasks import api
-from quorate.cluster.django_tasks.records import ARGUMENT_BYTES_MAX, Call, Run, as_dict
+from quorate.cluster.django_tasks.records import ARGUMENT_BYTES_MAX, Call, Run, as_dict, from_stored
 from quorate.cluster.django_tasks.result_ids import ResultId
 from quorate.cluster.django_tasks.results import (
     datetime_from_ms,
@@ -51,6 +51,8 @@ class TaskRun:
     """
 
     def __init__(self, task: Any, context: Context, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+        is_small = len(encode_arguments(args, kwargs)) <= ARGUMENT_BYTES_MAX
+        args, kwargs = from_stored([list(args), kwargs])
         call = Call.decode(context.metadata)  # the options it was enqueued with; None unless Django enqueued it
         task = task if call is None else _as_enqueued(task, call)
         result_id = ResultId(task.module_path, context.key, 0 if call is None else call.enqueued_ms)
@@ -62,7 +64,7 @@ class TaskRun:
         self._signal_kwargs = {"sender": type(task.get_backend()), "task_result": result}
 
         self._run = Run(attempts=context.attempt, worker=f"{socket.gethostname()}-{os.getpid()}", started_ms=_now_ms())
-        if len(encode_arguments(args, kwargs)) <= ARGUMENT_BYTES_MAX:
+        if is_small:
             # `result` has its own copies of the arguments, which the function cannot modify.
             self._run = replace(self._run, args=result.args, kwargs=result.kwargs)
         set_running(result, self._run.attempts, self._run.worker, self._run.started_ms)

@@ -8,21 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from quorate.cluster.engine.load.backlog_counts import LaneLoad
-from quorate.cluster.engine.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, encode_news
-from quorate.cluster.engine.tables.drains import drained_nodes
-from quorate.cluster.node.code.absent_handlers import AbsentHandlers
 from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
+from quorate.cluster.node.limits.drains import drained_nodes
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.load.backlog_counts import LaneLoad
+from quorate.cluster.node.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, encode_news
 from quorate.cluster.node.members.other_nodes import OtherNodes
-from quorate.cluster.node.outcomes.task_reports import TaskReports
-from quorate.cluster.node.submitting.backlog import Backlog
+from quorate.cluster.node.queues.backlog import Backlog
+from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import ProgressView
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
-from quorate.executor import Executor
+from quorate.executor import Executor, ExecutorError
 
 STATUS_EVERY_S = 1.0
 
@@ -71,6 +71,8 @@ class Housekeeping:
         while not self._thread.stopping.is_set():
             self._limits.has_changed.wait(STATUS_EVERY_S)
             self._limits.has_changed.clear()
+            if self._executor.failure is not None:  # the node would otherwise keep its partitions, and run nothing
+                raise ExecutorError(f"the executor has stopped: {self._executor.failure}")
             self._limits.apply(self._executor)
             self._absent.update()
             status = self._status()
@@ -101,6 +103,7 @@ class Housekeeping:
             run_s={name: one.mean_wall_s for name, one in statistics.handlers.items() if one.mean_wall_s},
             running=running,
             max_running={name: limit for name in running if (limit := handlers[name].max_running)},
+            adaptive_limits=statistics.adaptive_limits,
             max_rate={name: one.max_rate for name, one in handlers.items() if one.max_rate},
             index=self._flow.summary,  # the unfinished tasks in this node's partitions
             delayed=self._topics.delayed,

@@ -2,32 +2,31 @@
 
 It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
-
-The *ledger* is the state that Raft replicates, and the node accesses it through a `KeyService`. The
-ledger's *tables* hold the limits, schedules, partition owners and so on. A *claim* in the ledger is the right to run a
-task, and a *mark* records the task as executed. The executor manages the worker processes.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
+from collections.abc import Callable
 
-from quorate.cluster.engine.members.node_news import NodeNews, encode_news
-from quorate.cluster.engine.tables.cancels import CancelsTable
-from quorate.cluster.engine.tables.cluster_version import VersionTable
-from quorate.cluster.engine.tables.partitions import PartitionsTable
-from quorate.cluster.engine.tables.schedules import SchedulesTable
-from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.node.api.node_api import NodeApi
-from quorate.cluster.node.code.handlers import NodeHandlers, sources_of
-from quorate.cluster.node.code.labels import ClusterLabels
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.dispatch.filling import GATHER_GAP_S
 from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.handlers.labels import ClusterLabels
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
-from quorate.cluster.node.outcomes.task_reports import TaskReports
+from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.members.node_news import NodeNews, encode_news
+from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.parts import LocalParts, Parts
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
@@ -84,6 +83,7 @@ class Node(NodeApi):
         self._is_stopping = threading.Event()
         self._is_started = threading.Event()
         self._parts: Parts | None = None
+        self._remote_leases = RemoteLeaseMarker(settings.data_dir)
         limits = LimitsInForce(settings.max_backlog_s)
         labels = ClusterLabels(settings.listen, failed=self.fail)
         schedules_changed = threading.Event()
@@ -112,6 +112,7 @@ class Node(NodeApi):
             tables=[limits.table, labels.table, schedules, cancels, version, partitions, orders],
             on_failure=self.fail,
             bind=settings.bound(settings.listen),
+            outwait_previous_session=self._remote_leases.is_set,
         )
         executor = Executor(
             settings.handlers,
@@ -122,9 +123,12 @@ class Node(NodeApi):
             on_run_times=inbox.ran,
             on_capacity=inbox.wake,
             on_progress=reports.progressed,
+            on_output=reports.printed,
             guarantee=Guarantee(settings.guarantee),
             task_log=LogForm(settings.log),
             worker_memory_mb=settings.worker_memory_mb,
+            memory_mb=settings.memory_mb,
+            gather_gap_s=GATHER_GAP_S,
         )
         self._core = LocalParts(
             settings=settings,
@@ -141,7 +145,7 @@ class Node(NodeApi):
             partitions=partitions,
             inbox=inbox,
             reports=reports,
-            is_stopping=self._is_stopping,
+            is_closing=threading.Event(),
             why_not_ready=self.why_not_ready,
             failed=self.fail,
         )
@@ -168,6 +172,8 @@ class Node(NodeApi):
             core.handlers.load_plugins()
             core.executor.start(HANDLERS_S)
             core.handlers.check_guarantees()
+            if settings.workers_listen is not None:
+                self._remote_leases.set()
             core.handlers.listen_for_workers()
             core.limits.apply(core.executor)
             core.handlers.set_disabled(core.limits.state().paused_sources())
@@ -207,31 +213,45 @@ class Node(NodeApi):
         except (SettingsError, Unavailable) as error:
             _log.warning("no_history_of_tasks topic=%s why=%s", topic, error)
 
-    def stop(self, grace_s: float = 10.0) -> None:
+    def stop(self, grace_s: float = 10.0, *, after_tasks: Callable[[], None] = lambda: None) -> None:
         """Shut the node down gracefully. Further calls do nothing.
 
         The node starts no more tasks, hands its partitions over to the other nodes, and lets running tasks finish.
 
         Args:
             grace_s: Seconds that running tasks get to finish.
+            after_tasks: Called when no task is running any more. Until it returns, the node still accepts submits and
+                queries, so stop any server that the tasks use here.
         """
         with self._stop_once:
             if self._is_stopping.is_set():
                 return
             self._is_stopping.set()
-        core, parts = self._core, self._parts
-        if parts is not None and parts.is_started:
+        core = self._core
+        parts = self._parts if self._parts is not None and self._parts.is_started else None
+        if parts is not None:
             parts.stop_dispatching()
         core.handlers.stop()
-        if parts is not None and parts.is_started:
-            core.labels.stop()
-            # Stopping the executor blocks while tasks finish, so the partitions are handed over from another thread.
-            handover_timer = threading.Timer(HANDOVER_DELAY_S, parts.hand_over)
-            handover_timer.start()
-            core.executor.stop(grace_s)
-            handover_timer.cancel()
-            parts.stop(MARKS_WITHIN_S)
-        core.ledger.stop()
+        if parts is not None:
+            self._finish_tasks(parts, grace_s)
+        core.is_closing.set()
+        try:
+            after_tasks()
+        finally:
+            if parts is not None:
+                parts.stop(MARKS_WITHIN_S)
+            core.ledger.stop()
+
+    def _finish_tasks(self, parts: Parts, grace_s: float) -> None:
+        core = self._core
+        core.labels.stop()
+        # Stopping the executor blocks while tasks finish, so the partitions are handed over from another thread.
+        handover_timer = threading.Timer(HANDOVER_DELAY_S, parts.hand_over)
+        handover_timer.start()
+        core.executor.stop(grace_s)
+        handover_timer.cancel()
+        if core.ledger.lease()[0]:  # with a session of its own, this process has outwaited its predecessor's
+            self._remote_leases.clear()
 
     @property
     def has_started(self) -> bool:

@@ -1,7 +1,7 @@
 """Constructs, starts and stops the parts of a node that need Kafka.
 
-This module only connects the parts, each of which is explained in its own module. Most of them use the *ledger*, the
-state that Raft replicates, through `KeyService`. `Parts.__init__` builds them in dependency order, in three groups:
+This module only connects the parts, each of which is explained in its own module. Most of them use the ledger through
+`KeyService`. `Parts.__init__` builds them in dependency order, in three groups:
 
 1. The parts that run tasks. `LogScanner` reads the task topic and `Delayer` reads the delayed tasks, both from the
    partitions that `PartitionKeeper` gives them. `FlowThread` decides which tasks start, and the executor runs them.
@@ -19,64 +19,65 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from quorate.cluster.engine.tables.cancels import CancelsTable
-from quorate.cluster.engine.tables.cluster_version import VersionTable
-from quorate.cluster.engine.tables.partitions import PartitionsTable
-from quorate.cluster.engine.tables.schedules import SchedulesTable
-from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
 from quorate.cluster.node.api.components import ApiComponents, QueueComponents
-from quorate.cluster.node.code.absent_handlers import AbsentHandlers
-from quorate.cluster.node.code.handlers import NodeHandlers
-from quorate.cluster.node.code.labels import ClusterLabels
-from quorate.cluster.node.code.missing_handlers import MissingHandlers
+from quorate.cluster.node.cancels.cancels import Cancels
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.dead_letters.dead import DeadTasks
+from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.node.delays.delay_lookup import DelayLookup, is_confirmed
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.node.delays.early_runs import EarlyRuns
-from quorate.cluster.node.delays.scheduler import Scheduler
-from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.delays.purged_heads import PurgedHeads
 from quorate.cluster.node.flow.flow_thread import FlowThread
-from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext
+from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
+from quorate.cluster.node.handlers.handlers import NodeHandlers
+from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.handlers.missing_handlers import MissingHandlers
+from quorate.cluster.node.history.history import TaskHistory
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.housekeeping import Housekeeping
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.shared_totals import SharedTotals
 from quorate.cluster.node.limits.tenant_leases import TenantLeases
-from quorate.cluster.node.members.drain import Drain
+from quorate.cluster.node.load.runs import NodeRuns
+from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.last_will import LastWill
 from quorate.cluster.node.members.other_nodes import OtherNodes
-from quorate.cluster.node.members.partition_keeper import PartitionKeeper
-from quorate.cluster.node.members.upgrade import Upgrade, has_legacy_topics, may_have_old_nodes
 from quorate.cluster.node.members.vote_keeper import VoteKeeper
-from quorate.cluster.node.node_ledger import NodeLedger
-from quorate.cluster.node.outcomes.cancels import Cancels
-from quorate.cluster.node.outcomes.dead import DeadTasks
-from quorate.cluster.node.outcomes.doubts import Doubts
-from quorate.cluster.node.outcomes.explanations import Explanations
-from quorate.cluster.node.outcomes.history import TaskHistory
-from quorate.cluster.node.outcomes.result_reader import ResultReader
-from quorate.cluster.node.outcomes.runs import NodeRuns
-from quorate.cluster.node.outcomes.settled_records import SettledRecords
-from quorate.cluster.node.outcomes.stored_tasks import StoredTasks
-from quorate.cluster.node.outcomes.task_reports import TaskReports
-from quorate.cluster.node.outcomes.tasks import NodeTasks
+from quorate.cluster.node.monitoring.views import NodeViews
+from quorate.cluster.node.ordering.order_keeper import OrderKeeper
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.partitions.drain import Drain
+from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable
+from quorate.cluster.node.queues.backlog import Backlog
 from quorate.cluster.node.queues.local_tasks import LocalTasks
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
-from quorate.cluster.node.submitting.backlog import Backlog
-from quorate.cluster.node.submitting.order_keeper import OrderKeeper
+from quorate.cluster.node.results.result_reader import ResultReader
+from quorate.cluster.node.schedules.scheduler import Scheduler
+from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.task_status.doubts import Doubts
+from quorate.cluster.node.task_status.explanations import Explanations
+from quorate.cluster.node.task_status.stored_tasks import StoredTasks
+from quorate.cluster.node.task_status.task_reports import TaskReports
+from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
-from quorate.cluster.node.views import NodeViews
-from quorate.cluster.values.log.topics import dead_topic, results_topic
+from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics, may_have_old_nodes
+from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic, results_topic
 from quorate.cluster.values.settings import NodeSettings
-from quorate.consensus import KeyService, SyncMode, TlsFiles
+from quorate.consensus import ConsensusError, KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee
 
 FLUSH_S = 2.0  # timeout for flushing the ledger to disk before Kafka offsets are committed
@@ -101,7 +102,7 @@ class LocalParts:
     partitions: PartitionsTable
     inbox: FlowInbox
     reports: TaskReports
-    is_stopping: threading.Event
+    is_closing: threading.Event  # set when the node is stopping, and its tasks have ended
     why_not_ready: Callable[[], str]
     failed: Callable[[BaseException], None]
 
@@ -121,8 +122,7 @@ class Parts:
         settings, ledger, executor, limits = core.settings, core.ledger, core.executor, core.limits
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
         guarantee = Guarantee(settings.guarantee)
-        lane_for = core.labels.lane_for  # returns a task's lane, a class of tasks with similar cost
-        node_ledger = NodeLedger(ledger)
+        lane_for = core.labels.lane_for
         other_nodes = OtherNodes(ledger)
 
         # If the ledger is flushed only periodically, an offset commit must wait until its tasks' outcomes are on disk.
@@ -131,14 +131,19 @@ class Parts:
 
         # Versions 0.1 and 0.2 used other ("legacy") topics. `Upgrade` switches the cluster to the current ones.
         has_legacy = has_legacy_topics(settings)
-        self._upgrade = upgrade = Upgrade(ledger, core.version, has_legacy and may_have_old_nodes(settings), failed)
+        upgrade = Upgrade(ledger, core.version, has_legacy and may_have_old_nodes(settings), failed)
+
+        # Notices replaced topics, and collects the problems with Kafka.
+        self._watch = watch = TopicWatch(kafka, [*all_topics(prefix), owner_topic(prefix)], failed)
 
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
         # all replicas must acknowledge. `name` labels a producer's thread.
-        prompt = TaskProducer(kafka, acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
-        bulk = TaskProducer(kafka, acks=settings.acks, name="tasks", partition_counts_from=prompt)
-        durable = TaskProducer(kafka, acks="all", name="results")
+        new_producer = partial(TaskProducer, kafka, problems=watch.problems)
+        prompt = new_producer(acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
+        bulk = new_producer(acks=settings.acks, name="tasks", partition_counts_from=prompt)
+        durable = new_producer(acks="all", name="results")
         self._producers = (bulk, prompt, durable)
+        watch.on_replaced += [producer.renew for producer in self._producers]
 
         # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
         self._ownership = TopicOwnership(
@@ -149,6 +154,7 @@ class Parts:
             on_owned=self._start_topic_upkeep,
             on_caught_up=self._start_reading,  # called next, once this node's copy of the ledger is current
             failed=failed,
+            watch=watch,
         )
 
         # 1. The parts that run tasks.
@@ -165,11 +171,21 @@ class Parts:
         )
         shared_consumer = self._ownership.kafka_client  # lets the scanner close its own consumer while it is idle
         self._scanner = scanner = LogScanner(
-            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=shared_consumer
+            kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=shared_consumer, watch=watch
         )
         self._flow = flow = FlowThread(context, scanner, durable, core.inbox, history_buffer, failed=failed)
         self._delayer = Delayer(
-            kafka, prefix, durable, ledger, flow, name=settings.name, lane_for=lane_for, flushes=flushes, failed=failed
+            kafka,
+            prefix,
+            durable,
+            ledger,
+            flow,
+            name=settings.name,
+            lane_for=lane_for,
+            flushes=flushes,
+            failed=failed,
+            watch=watch,
+            is_refused=lambda handler: handler in self.api.submits.cluster_backlog().filling,
         )
         self._partition_keeper = PartitionKeeper(
             settings.listen,
@@ -188,8 +204,9 @@ class Parts:
             dead_topic(prefix),
             durable,
             ttl_s=settings.result_ttl_s,
-            first_unissued_key=node_ledger.high_water,
+            first_unissued_key=partial(_first_unissued_key, ledger),
             failed=failed,
+            watch=watch,
         )
 
         # 2. The parts that answer API requests.
@@ -214,7 +231,7 @@ class Parts:
         self._history = TaskHistory(
             kafka, prefix, prompt, history_buffer, node=settings.name, is_kept=settings.history_mb > 0
         )
-        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger))  # finds delayed tasks by ID
+        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger), watch)  # finds delayed tasks by ID
         delayed = DelayedTasks(kafka, prefix, ledger)  # lists them by due time
         dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
@@ -226,7 +243,7 @@ class Parts:
         run_statistics = NodeRuns(
             settings.name, executor, submitted=submits.stored_counts, retried=self._flow.retried, dead=self._flow.died
         )
-        self._scheduler = Scheduler(  # creates the tasks of schedules when they are due
+        scheduler = Scheduler(  # creates the tasks of schedules when they are due
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
         task_states = NodeTasks(  # answers queries about tasks' states and results
@@ -236,7 +253,7 @@ class Parts:
             self._results,
             core.reports,
             delay_lookup,
-            is_stopping=core.is_stopping,
+            is_closing=core.is_closing,
             loss=lambda: self._ownership.loss,  # describes an earlier ledger that was lost, if any
         )
         backlog = Backlog(
@@ -249,8 +266,8 @@ class Parts:
         )
         local_tasks = LocalTasks(settings.name, prefix, flow, executor)
         # Asks the other nodes for their tasks, and answers the same query from them.
-        self._peer_queries = PeerQueries(settings.listen, ledger, local_tasks.reply, failed)
-        parts_with_counters = (flow, submits, dead, doubts, self._scheduler, scanner, missing, self._history)
+        peer_queries = PeerQueries(settings.listen, ledger, local_tasks.reply, failed)
+        parts_with_counters = (flow, submits, dead, doubts, scheduler, scanner, missing, self._history)
         self.api = ApiComponents(
             ledger=ledger,
             topic_ownership=self._ownership,
@@ -288,6 +305,7 @@ class Parts:
                 summary=lambda: flow.summary,
                 lane_for=lane_for,
                 drain=self._drain,
+                problems=watch.problems,
                 loss=lambda: self._ownership.loss,
             ),
             runs=run_statistics,
@@ -299,7 +317,7 @@ class Parts:
             queues=QueueComponents(
                 ledger=ledger,
                 backlog=backlog,
-                peers=self._peer_queries,
+                peers=peer_queries,
                 waiting=WaitingTasks(kafka, prefix, ledger),
                 delayed=delayed,
                 early=EarlyRuns(prefix, ledger, delay_lookup, durable),
@@ -310,12 +328,17 @@ class Parts:
         # 3. The parts that do periodic background work.
         tls = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
-            kafka, dead_topic(prefix), outcome_of=node_ledger.outcome_of, is_settled=self._results.is_settled
+            kafka,
+            dead_topic(prefix),
+            outcome_of=lambda key: ledger.outcome(key) or "",
+            is_settled=self._results.is_settled,
+            watch=watch,
         )
-        self._topic_chores = TopicChores(settings, ledger, settled, self._ownership, failed=failed)
+        self._topic_chores = TopicChores(settings, ledger, settled, self._ownership, core.orders, watch, failed=failed)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
-        self._cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
-        self._housekeeping = Housekeeping(
+        cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
+        purged_heads = PurgedHeads(ledger, core.orders, limits, core.labels, delay_lookup, self._history, failed=failed)
+        housekeeping = Housekeeping(
             settings,
             limits,
             ledger,
@@ -327,32 +350,38 @@ class Parts:
             backlog,
             self._topic_chores,
             chores=(
-                self._cluster_limit_shares.start_if_needed,
-                lambda: self._scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
+                cluster_limit_shares.start_if_needed,
+                lambda: scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
                 self._drain.apply,
                 doubts.watch,
                 delay_lookup.close_if_idle,
                 run_statistics.sample,
                 self._history.store,
                 lambda: core.handlers.set_disabled(limits.state().paused_sources()),
-                LastWill(settings.listen, ledger, executor, tls).renew,  # reports this process's death promptly
+                # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
+                *(() if settings.workers_listen else [LastWill(settings.listen, ledger, executor, tls).renew]),
                 VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
                 OrderKeeper(ledger, core.orders).propose,  # cleans up the table of ordered tasks
+                purged_heads.start_if_needed,
             ),
             failed=failed,
         )
 
         # Obtains this node's shares of the tenants' concurrency limits.
-        self._tenant_limit_shares = TenantLeases(flow, ledger, failed=failed)
+        tenant_limit_shares = TenantLeases(flow, ledger, failed=failed)
+
+        # `start` starts the services in this order, after the flow thread. `stop_dispatching` stops them in reverse.
+        self._services = (peer_queries, upgrade, housekeeping, tenant_limit_shares, self._ownership)
+        self._started_by_housekeeping = (scheduler, cluster_limit_shares, purged_heads)
 
     def start(self) -> None:
         """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""
         self.is_started = True
         self._drain.apply()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._partition_keeper)
-        self._peer_queries.start()
-        for part in (self._upgrade, self._housekeeping, self._tenant_limit_shares, self._ownership):
-            part.start()
+        self._watch.start()
+        for service in self._services:
+            service.start()
 
     def _start_topic_upkeep(self) -> None:
         """Start the parts that change topic settings, or delete or write records."""
@@ -379,32 +408,21 @@ class Parts:
     def stop_dispatching(self) -> None:
         """Stop the parts that use the executor, and offer it no more tasks."""
         self._flow.stop_running()
-        self._peer_queries.stop()
-        for part in (
-            self._ownership,
-            self._upgrade,
-            self._scheduler,
-            self._cluster_limit_shares,
-            self._tenant_limit_shares,
-            self._housekeeping,
-        ):
-            part.stop()
+        for service in (*self._services[::-1], *self._started_by_housekeeping):
+            service.stop()
 
     def hand_over(self) -> None:
-        """Pass this node's partitions to the other nodes.
-
-        The node first claims its running tasks in the ledger, which gives it the sole right to run them.
-        """
+        """Claim this node's running tasks in the ledger, and then pass its partitions to the other nodes."""
         self._partition_keeper.leave(LEAVE_S)
 
     def stop(self, marks_within_s: float) -> None:
         """Hand over the partitions and stop the remaining parts.
 
-        Before that, wait up to `marks_within_s` for the ledger to record ("mark") the tasks that have finished.
+        Before that, wait up to `marks_within_s` for the ledger to mark the tasks that have finished.
         """
         self._flow.drain(marks_within_s)
         self.hand_over()
-        for part in (self._delayer, self._flow, self._scanner, self._topic_chores, self._results):
+        for part in (self._delayer, self._flow, self._scanner, self._topic_chores, self._results, self._watch):
             part.stop()
         self._history.store()
         self.stop_producers()
@@ -415,3 +433,12 @@ class Parts:
         """Stop the producers. Unlike the other parts, they run from construction, even if `start` is never called."""
         for producer in self._producers:
             producer.stop()
+
+
+def _first_unissued_key(ledger: KeyService, timeout_s: float) -> int | None:
+    """Return the lowest key that was never reserved, or None without a quorum."""
+    try:
+        ledger.barrier(timeout_s=timeout_s)
+    except (ConsensusError, TimeoutError):
+        return None
+    return ledger.high_water()

@@ -12,9 +12,9 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from quorate.cluster.node.code.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.monitoring.views import BROKEN_STATES
 from quorate.cluster.node.node import HANDLERS_S
-from quorate.cluster.node.views import BROKEN_STATES
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import Executor, ExecutorError, Guarantee

@@ -237,7 +237,7 @@ class ViewRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class LaneView(_message.Message):
-    __slots__ = ("lane", "queued", "running", "slots", "room", "backlog_s", "mean_s", "median_wait_s", "waiting", "waits_since_ms")
+    __slots__ = ("lane", "queued", "running", "slots", "room", "backlog_s", "mean_s", "median_wait_s", "waiting", "waits_since_ms", "started")
     LANE_FIELD_NUMBER: _ClassVar[int]
     QUEUED_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
@@ -248,6 +248,7 @@ class LaneView(_message.Message):
     MEDIAN_WAIT_S_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     WAITS_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
     lane: str
     queued: int
     running: int
@@ -258,7 +259,8 @@ class LaneView(_message.Message):
     median_wait_s: float
     waiting: int
     waits_since_ms: int
-    def __init__(self, lane: _Optional[str] = ..., queued: _Optional[int] = ..., running: _Optional[int] = ..., slots: _Optional[int] = ..., room: _Optional[int] = ..., backlog_s: _Optional[float] = ..., mean_s: _Optional[float] = ..., median_wait_s: _Optional[float] = ..., waiting: _Optional[int] = ..., waits_since_ms: _Optional[int] = ...) -> None: ...
+    started: int
+    def __init__(self, lane: _Optional[str] = ..., queued: _Optional[int] = ..., running: _Optional[int] = ..., slots: _Optional[int] = ..., room: _Optional[int] = ..., backlog_s: _Optional[float] = ..., mean_s: _Optional[float] = ..., median_wait_s: _Optional[float] = ..., waiting: _Optional[int] = ..., waits_since_ms: _Optional[int] = ..., started: _Optional[int] = ...) -> None: ...
 
 class PeerView(_message.Message):
     __slots__ = ("name", "peer", "api", "connected", "round_trip_ms")
@@ -275,7 +277,7 @@ class PeerView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., connected: _Optional[bool] = ..., round_trip_ms: _Optional[float] = ...) -> None: ...
 
 class ViewResponse(_message.Message):
-    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for")
+    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -307,6 +309,7 @@ class ViewResponse(_message.Message):
     WHY_NOT_READY_FIELD_NUMBER: _ClassVar[int]
     LEDGER_LOST_MS_FIELD_NUMBER: _ClassVar[int]
     UPGRADE_WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     name: str
     peer: str
     api: str
@@ -331,7 +334,22 @@ class ViewResponse(_message.Message):
     why_not_ready: str
     ledger_lost_ms: int
     upgrade_waits_for: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ...) -> None: ...
+    problems: _containers.RepeatedCompositeFieldContainer[ProblemView]
+    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ...) -> None: ...
+
+class ProblemView(_message.Message):
+    __slots__ = ("about", "action", "reason", "sentence", "is_wrong")
+    ABOUT_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    SENTENCE_FIELD_NUMBER: _ClassVar[int]
+    IS_WRONG_FIELD_NUMBER: _ClassVar[int]
+    about: str
+    action: str
+    reason: str
+    sentence: str
+    is_wrong: bool
+    def __init__(self, about: _Optional[str] = ..., action: _Optional[str] = ..., reason: _Optional[str] = ..., sentence: _Optional[str] = ..., is_wrong: _Optional[bool] = ...) -> None: ...
 
 class MembersRequest(_message.Message):
     __slots__ = ()
@@ -1309,7 +1327,7 @@ class QueuesRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class QueueView(_message.Message):
-    __slots__ = ("handler", "waiting", "running", "in_doubt", "since_ms", "reason", "detail")
+    __slots__ = ("handler", "waiting", "running", "in_doubt", "since_ms", "reason", "detail", "work_s")
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
@@ -1317,6 +1335,7 @@ class QueueView(_message.Message):
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     DETAIL_FIELD_NUMBER: _ClassVar[int]
+    WORK_S_FIELD_NUMBER: _ClassVar[int]
     handler: str
     waiting: int
     running: int
@@ -1324,7 +1343,8 @@ class QueueView(_message.Message):
     since_ms: int
     reason: str
     detail: str
-    def __init__(self, handler: _Optional[str] = ..., waiting: _Optional[int] = ..., running: _Optional[int] = ..., in_doubt: _Optional[int] = ..., since_ms: _Optional[int] = ..., reason: _Optional[str] = ..., detail: _Optional[str] = ...) -> None: ...
+    work_s: float
+    def __init__(self, handler: _Optional[str] = ..., waiting: _Optional[int] = ..., running: _Optional[int] = ..., in_doubt: _Optional[int] = ..., since_ms: _Optional[int] = ..., reason: _Optional[str] = ..., detail: _Optional[str] = ..., work_s: _Optional[float] = ...) -> None: ...
 
 class QueuesResponse(_message.Message):
     __slots__ = ("queues", "is_complete", "counted_ms")

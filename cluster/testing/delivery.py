@@ -19,10 +19,9 @@ from collections import deque
 from collections.abc import Callable, Container
 from typing import assert_never
 
-from quorate.cluster.engine.life import events, instructions
-from quorate.cluster.engine.life.claimed_task import Record, RunEnd
-from quorate.cluster.engine.life.fast_path_events import Ending
-from quorate.cluster.engine.life.task_life import TaskLife
+from quorate.cluster.node.lifecycle import events, instructions
+from quorate.cluster.node.lifecycle.live_task import Ending, Record, RunEnd
+from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.consensus import SingleLedger, operations
 from quorate.executor import Answer, Task
 
@@ -88,6 +87,8 @@ class Delivery:
                 return events.FailAnswered(keys=keys, owns=perform(operations.fail(pairs)))
             case instructions.MarkClaimed(pairs=pairs, outcome=outcome):
                 return events.MarkAnswered(keys=keys, answers=perform(operations.execute(pairs, outcome)))
+            case instructions.MarkUnclaimed(outcome=outcome):
+                return events.MarkAnswered(keys=keys, answers=perform(operations.execute(keys, outcome)))
             case instructions.Doubt(why=why):  # it is unknown whether the task took effect
                 self._store(instruction, self.record)
                 return events.DoubtAnswered(keys=keys, doubted=set(perform(operations.doubt(keys, why))))
@@ -99,8 +100,8 @@ class Delivery:
                 self.is_check = isinstance(instruction, instructions.Check)
             case instructions.Complete() | instructions.GiveBack():
                 pass  # there are no offsets, and an unfinished record stays queued
-            case instructions.Stop() | instructions.MarkUnclaimed():
-                raise AssertionError(f"{instruction}: in memory every run is claimed, and the session never ends")
+            case instructions.Stop() | instructions.Clear():
+                raise AssertionError(f"{instruction}: in memory, the session never ends")
             case _:
                 assert_never(instruction)
         return None

@@ -13,10 +13,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
-from quorate.cluster.engine.outcomes.history_search import HistorySearch, parse_cursor, validate_filter
-from quorate.cluster.engine.outcomes.last_failure import with_last_failure
-from quorate.cluster.engine.tables.schedules import SchedulesTable
+from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.task_status.explanation import TaskFacts, explain
+from quorate.cluster.node.task_status.last_failure import with_last_failure
 from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules

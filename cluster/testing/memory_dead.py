@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead
+from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead
 from quorate.cluster.testing.memory_tasks import MemoryTasks
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from quorate.cluster.engine.outcomes.unfinished_pages import (
+from quorate.cluster.node.queues.unfinished_pages import (
     NOT_DELAYED,
     RUNNING,
     WAITING,

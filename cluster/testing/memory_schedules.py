@@ -12,13 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from quorate.cluster.engine.schedules.agenda import Agenda, Entry
-from quorate.cluster.engine.schedules.firing_decision import decide, storable
-from quorate.cluster.engine.schedules.firing_task import call_of, task_of
-from quorate.cluster.engine.schedules.schedule_check import checked
-from quorate.cluster.engine.schedules.schedule_page import page_of
-from quorate.cluster.engine.schedules.schedule_state import Firing
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, change, confirm, fire
+from quorate.cluster.node.schedules.agenda import Agenda, Entry
+from quorate.cluster.node.schedules.firing_decision import decide, storable
+from quorate.cluster.node.schedules.firing_task import call_of, task_of
+from quorate.cluster.node.schedules.schedule_check import checked
+from quorate.cluster.node.schedules.schedule_page import page_of
+from quorate.cluster.node.schedules.schedule_state import Firing
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, change, confirm, fire
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import NewTask, Submitted

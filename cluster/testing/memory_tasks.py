@@ -23,18 +23,23 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.engine.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
-from quorate.cluster.engine.life.claimed_task import Record
-from quorate.cluster.engine.life.events import CancelsChanged, CheckAnswered, RecordsArrived, RunsEnded, RunsSucceeded
-from quorate.cluster.engine.life.failed_runs import ENDINGS, dead_record, describe_end, retry_record
-from quorate.cluster.engine.life.fast_path_events import Ending
-from quorate.cluster.engine.life.instructions import Doubt, StoreDead, StoreResults, StoreRetry
-from quorate.cluster.engine.life.record_classifier import RecordClassifier
-from quorate.cluster.engine.life.retry_record import RetryPlanner, last_error, last_traceback, ordinary_failures_of
-from quorate.cluster.engine.life.terms import HandlerTerms
-from quorate.cluster.engine.members.call_check import call_refusal
-from quorate.cluster.engine.outcomes.claim_status import claimed_status
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
+from quorate.cluster.node.lifecycle.events import (
+    CancelsChanged,
+    CheckAnswered,
+    RecordsArrived,
+    RunsEnded,
+    RunsSucceeded,
+)
+from quorate.cluster.node.lifecycle.failed_runs import ENDINGS, dead_record, describe_end, retry_record
+from quorate.cluster.node.lifecycle.instructions import Doubt, StoreDead, StoreResults, StoreRetry
+from quorate.cluster.node.lifecycle.live_task import Ending, Record
+from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
+from quorate.cluster.node.lifecycle.terms import HandlerTerms
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.retries.retry_record import RetryPlanner, last_error, last_traceback, setbacks_of
+from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
+from quorate.cluster.node.task_status.claim_status import claimed_status
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import decode_delayed
@@ -53,10 +58,10 @@ from quorate.cluster.values.refusals import (
 )
 from quorate.cluster.values.task import Cancellation, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
 from quorate.cluster.values.timing import times_of
-from quorate.consensus import Outcome, SingleLedger, operations
+from quorate.consensus import Outcome, SessionView, SingleLedger, operations
 from quorate.executor import Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
 from quorate.executor import Outcome as RunOutcome
-from quorate.executor.encoding.payload import CallShape, call_shape
+from quorate.executor.encoding.payload import CallShape, call_shape, model_refusal
 from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.handlers.batch import size_after
 from quorate.executor.handlers.guarantee import check_name
@@ -85,6 +90,16 @@ class StoredTask:
     run_s: float = 0.0  # duration of its last run
 
 
+class _NoDeaths:
+    """The ledger reads with which a node looks for the deaths of other nodes. There are none here."""
+
+    def sessions(self) -> list[SessionView]:
+        return []
+
+    def binding(self, value: str) -> None:
+        return None
+
+
 class MemoryTasks:
     """The task queue. Not thread-safe.
 
@@ -102,10 +117,7 @@ class MemoryTasks:
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
-        # `cancelling` and `rules` are callables. Here they return no cancelled keys and no operator rules.
-        self._classifier = RecordClassifier(
-            HandlerTerms(handlers), claimed=frozenset(), cancelling=frozenset, rules=OperatorRules
-        )
+        self._classifier = RecordClassifier(HandlerTerms(handlers), _NoDeaths(), OperatorRules)
         self.unfinished: dict[int, StoredTask] = {}
         self._deliveries: dict[int, Delivery] = {}  # the attempts in progress, by key
         self._cancelling: set[int] = set()  # the keys that are being cancelled
@@ -143,6 +155,8 @@ class MemoryTasks:
         refused = self._refusal(task.handler, call_shape(task.arguments), task.priority, task.unsure)
         if refused is not None:
             return Submitted(key=task.key, error=refused.error, code=refused.code)
+        if (reason := model_refusal(task.arguments)) and rebuilds_models({self._handlers[task.handler].parameters}):
+            return Submitted(key=task.key, error=reason, code="invalid")
         try:
             options = guarantee_options(self._handlers[task.handler], Guarantee.AT_LEAST_ONCE, task.guarantee)
         except Refused as error:
@@ -191,7 +205,7 @@ class MemoryTasks:
     def make_due(self, key: int) -> bool:
         """Make a delayed task or a retry due now. Return False for any other key."""
         task, now_ms = self.unfinished.get(key), self._now_ms()
-        if task is None or task.due_ms <= now_ms or self._is_claimed(key):
+        if task is None or task.due_ms <= now_ms or self._is_taken(key):
             return False
         self._due = [(now_ms, key), *((due_ms, other) for due_ms, other in self._due if other != key)]
         heapq.heapify(self._due)
@@ -228,7 +242,7 @@ class MemoryTasks:
             return False
         if task.order_digest and key != next(iter(self._keys_by_order[task.order_digest])):
             return False  # an older task with the same order key is unfinished
-        return not self._is_claimed(key) and (early or task.due_ms <= self._now_ms())
+        return not self._is_taken(key) and (early or task.due_ms <= self._now_ms())
 
     def handler_of(self, key: int) -> str:
         return decode_envelope(self.unfinished[key].value).handler
@@ -243,12 +257,7 @@ class MemoryTasks:
         def batch_traits(other: int) -> tuple[str, str, int]:
             """Return what the tasks of one batch must share: the handler, the kind and the largest batch size."""
             envelope = decode_envelope(self.unfinished[other].value)
-            # An attempt is *lost* if it may have killed its process or failed a whole batch. After such attempts, the
-            # task runs in smaller batches.
-            earlier_attempts = envelope.after
-            ordinary_failures = ordinary_failures_of(envelope.options)
-            lost_attempts = earlier_attempts - ordinary_failures
-            return envelope.handler, envelope.kind, size_after(batch, lost_attempts)
+            return envelope.handler, envelope.kind, size_after(batch, setbacks_of(envelope.options))
 
         wanted, keys = batch_traits(key), {key: None}  # the dict is an ordered set
         _, _, size_max = wanted
@@ -292,13 +301,13 @@ class MemoryTasks:
         return self._next_step(delivery)
 
     def _read(self, task: StoredTask) -> Record:
-        """Read the record as a node does. Every task must get a claim before it runs, which is cheap without Raft."""
+        """Read the record as a node does."""
         origin = RecordOrigin(
             QueueId(self.handler_of(task.key), priority=task.priority), topic=NODE, partition=0, assignment=0
         )
-        records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0], must_claim=True)
+        records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0])
         [event] = self._classifier.events(records, claims={})
-        if not isinstance(event, RecordsArrived):
+        if not isinstance(event, RecordsArrived) or event.records[0].disposal is not None:
             name = self.handler_of(task.key)
             raise HandlerError(
                 f"handler {name!r} was removed, or its guarantee changed, after task {task.key} was submitted"
@@ -356,10 +365,10 @@ class MemoryTasks:
             first = self.unfinished[next(iter(keys))]
             heapq.heappush(self._due, (first.due_ms, first.key))
 
-    def _is_claimed(self, key: int) -> bool:
-        """Return whether the task has a claim that is still held or is in doubt."""
+    def _is_taken(self, key: int) -> bool:
+        """Return whether the task is running or in doubt."""
         claim = self._ledger.claim_of(key)
-        return claim is not None and claim.standing()
+        return key in self._deliveries or (claim is not None and claim.standing())
 
     def _record_run(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
         """Add a run to the history. `again_ms` is when its retry is due."""
@@ -396,6 +405,8 @@ class MemoryTasks:
             was_issued = key < self._ledger.high_water()
             return TaskStatus(key=key, state=TaskState.WAITING if was_issued else TaskState.UNKNOWN)
         waiting, claim = TaskStatus(key=key, state=TaskState.WAITING), self._ledger.claim_of(key)
+        if claim is None and key in self._deliveries:
+            return TaskStatus(key=key, state=TaskState.RUNNING, attempt=1, node=NODE)
         if task.due_ms > self._now_ms():
             # A task with a claim has already run, so it waits for a retry. `claimed_status` sets its state below.
             state = TaskState.DELAYED if claim is None else TaskState.WAITING
@@ -430,17 +441,18 @@ class MemoryTasks:
         return counts, unfinished_keys
 
     def cancel(self, key: int) -> Cancellation:
-        """Cancel a task: immediately if it is not claimed, otherwise through its delivery."""
+        """Cancel a task: immediately if it is not running, otherwise through its delivery."""
         before = self._ledger_facts(key)
         if key in self.unfinished:
             self._cancelling.add(key)
         if key in self._deliveries:
             self._deliveries[key].handle(CancelsChanged(keys=self._cancelling))
-        started: dict[int, int] = {}  # the tasks that nodes report as started; here the claims already show them all
+        started = {key: self._ledger.session} if key in self._deliveries else {}  # as a node would report it
         if can_mark_cancelled(before, started, _this_node):  # the task is not running, so record it as cancelled now
             self._ledger.perform(operations.cancel([key]))
             self._remove_if_finished(key)
-        return decide_answer(self._ledger_facts(key), started, _this_node, silent_nodes=(), attempt=before.attempt)
+        attempt = max(before.attempt, int(key in started))
+        return decide_answer(self._ledger_facts(key), started, _this_node, silent_nodes=(), attempt=attempt)
 
     def _ledger_facts(self, key: int) -> LedgerFacts:
         ledger = self._ledger

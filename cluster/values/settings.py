@@ -148,6 +148,14 @@ class NodeSettings:
             between=(32, 10_000_000),
         ),
     )
+    memory_mb: int | None = field(
+        default=None,
+        metadata=about(
+            "Megabytes of memory that the node, its workers and their programs should use together. The node starts "
+            "fewer tasks as it approaches this. Default: the limit of its control group or machine.",
+            between=(256, 100_000_000),
+        ),
+    )
     # The cluster's name. It has no flag, so only a program that creates a `Node` itself can set it.
     cluster: str = field(default="quorate", metadata={})
     max_backlog_s: float = field(

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, fields
 
 from quorate.cluster.values.definition import about
 
+UNIQUE_VALUE = "unique:"  # prefix of submitted values in the ledger, which then cannot collide with internal ones
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
 UNIQUE_FOR_MIN_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
 

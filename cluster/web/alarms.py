@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
 
-from quorate.cluster.engine.members.diagnosis import diagnose
+from quorate.cluster.node.monitoring.diagnosis import diagnose
 from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlersView, LanesView, MachineView, NodeView
 from quorate.cluster.web.node_calls import NodeResponse

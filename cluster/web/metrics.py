@@ -126,6 +126,14 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
         "Estimated size of this node's cache of task bodies.",
         counters.get("cached_bytes", 0),
     )
+    problems = GaugeMetricFamily(
+        "quorate_problem",
+        "1 while this node has a lasting problem with Kafka or its disk.",
+        labels=["about", "action", "reason", "level"],
+    )
+    for one in node.problems:
+        problems.add_metric([one.about.lower(), one.action, one.reason, "error" if one.is_wrong else "warning"], 1)
+    yield problems
     if node.certificate_ends is not None:
         end = datetime.fromisoformat(node.certificate_ends).timestamp()
         yield _gauge("quorate_certificate_expiry_timestamp_seconds", "Expiry time of this node's certificate.", end)
@@ -147,6 +155,12 @@ def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
         "quorate_lane_waiting_tasks", "Queued tasks in this node's partitions.", lambda lane: lanes[lane].waiting
     )
     yield by_lane("quorate_lane_running_tasks", "Tasks running on this node.", lambda lane: lanes[lane].running)
+    started = CounterMetricFamily(
+        "quorate_lane_started_tasks", "Tasks that this node sent to workers.", labels=["lane"]
+    )
+    for name in LANES:
+        started.add_metric([name], lanes[name].started)
+    yield started
     yield by_lane("quorate_lane_slots", "Tasks that may run concurrently on this node.", lambda lane: lanes[lane].slots)
     yield by_lane(
         "quorate_lane_oldest_waiting_seconds",
@@ -163,7 +177,7 @@ def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
         )
         yield _gauge(
             "quorate_work_left_seconds",
-            f"Estimated time for one worker to finish the backlog, for autoscalers; 0 only when idle. {CLUSTER}",
+            f"Estimated time for one worker to finish the backlog; 0 only when idle. {CLUSTER}",
             sum(entry.work_s for entry in view.backlog),
         )
     # A worker's form is how it runs tasks: "process", "threads" or "loop".
@@ -196,6 +210,11 @@ def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
         "quorate_queue_oldest_waiting_seconds",
         "Age of the oldest waiting task; 0 if there is none.",
         lambda queue: _age_s(queue.since_ms, now_ms),
+    )
+    yield by_handler(
+        "quorate_queue_work_left_seconds",
+        "Estimated time for one worker to finish the tasks that are neither delayed nor paused, for autoscalers.",
+        lambda queue: queue.work_s,
     )
     blocked = GaugeMetricFamily(
         "quorate_queue_blocked", f"1 while the reason holds back waiting tasks. {CLUSTER}", labels=["handler", "reason"]

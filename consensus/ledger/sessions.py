@@ -39,7 +39,8 @@ class Session:
     """One session, which the leader closes if the node stops renewing it.
 
     `renewals` is a count instead of a time, because the leader measures expiry on its own clock. `claims` counts the
-    claims that the session holds, including those that await an operator's decision.
+    claims that the session holds, including those that await an operator's decision. `claims_at_close` is that count
+    when the session was closed. It is not replicated: after a snapshot is loaded, it is the count in the snapshot.
     """
 
     node: str
@@ -47,6 +48,7 @@ class Session:
     open: bool = True
     renewals: int = 0
     claims: int = 0
+    claims_at_close: int = field(default=0, compare=False)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -115,6 +117,10 @@ class Sessions:
         """Return the nonce that this node's next `OPEN_SESSION` must have."""
         incarnation = self._incarnations.get(node)
         return 1 if incarnation is None else incarnation.nonce + 1
+
+    def has_open_session(self, node: str) -> bool:
+        incarnation = self._incarnations.get(node)
+        return incarnation is not None and self.open(incarnation.session)
 
     def incarnation_of(self, proposer: int) -> Incarnation | None:
         return self._by_proposer.get(proposer)
@@ -200,7 +206,8 @@ class Sessions:
 
     def _close(self, number: int) -> None:
         session = self._sessions.get(number)
-        if session is not None:
+        if session is not None and session.open:
+            session.claims_at_close = session.claims
             session.open = False
             if not session.claims:
                 del self._sessions[number]
@@ -235,7 +242,14 @@ class Sessions:
         }
         self._by_proposer = {incarnation.proposer: incarnation for incarnation in self._incarnations.values()}
         self._sessions = {
-            number: Session(node=node, nonce=nonce, open=is_open, renewals=renewals, claims=claims)
+            number: Session(
+                node=node,
+                nonce=nonce,
+                open=is_open,
+                renewals=renewals,
+                claims=claims,
+                claims_at_close=0 if is_open else claims,
+            )
             for number, node, nonce, is_open, renewals, claims in sessions
         }
         self.next_session = next_session

@@ -146,7 +146,7 @@ class DurableLog:
         """Stop acknowledging writes because the disk is full. A leader also steps down."""
         if self.disk_full is None:
             LOG.error("disk_full node=%s: %s; no writes are acknowledged until then", self._environment.node, full)
-        self.disk_full = str(full)
+        self.disk_full = full.strerror or str(full)
         self._disk_retry_at = now + DISK_FULL_RETRY_S
         if self._library.is_leader():
             self._library.follow(None)

@@ -74,6 +74,7 @@ class RaftThread:
         wakeups: WakeupChains,
         on_failure: Callable[[BaseException], None],
         on_message: Callable[[str, bytes], None],
+        on_change: Callable[[], None] = lambda: None,
         bind: str | None = None,
     ) -> None:
         self.ledger = ledger
@@ -82,6 +83,7 @@ class RaftThread:
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
         self._awaiting_versions: deque[Call] = deque()  # calls that wait until every member has reported its version
+        self._on_change, self._reported_index = on_change, 0
         self._messages = MessageQueue()
         self._woken = False  # whether `_wake` was called since the current step began
         self._end_reason = ""  # why calls are refused; empty until the thread ends
@@ -121,8 +123,7 @@ class RaftThread:
             raise
         for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, repair)
-        # Before the thread waits for messages, wake the callers whose calls have ended.
-        self.replica.raft.before_wait = lambda wait_s: wakeups.before_wait(wait_s, time.monotonic())
+        self.replica.raft.before_wait = self._before_wait
         # A joining node knows no members yet, so it dials the given peers.
         if not self.replica.raft.library.members:
             for peer in peers:
@@ -232,6 +233,13 @@ class RaftThread:
                 self.has_session.set()
             else:
                 self.has_session.clear()
+
+    def _before_wait(self, wait_s: float) -> float:
+        """Report a change of the ledger, wake the callers whose calls have ended, and return how long to wait."""
+        if (applied := self.replica.raft.library.last_applied) != self._reported_index:
+            self._reported_index = applied
+            self._on_change()
+        return self._wakeups.before_wait(wait_s, time.monotonic())
 
     def _pass_on_held_calls(self, wait_s: float) -> float:
         """Pass to the replica, in order, the calls that no longer wait for versions or whose deadline has passed.

@@ -88,6 +88,8 @@ class Replica:
         self.on_message = on_message
         self._protocol_min = 0
         self._is_opening_session = False
+        # The previous process renewed its lease before this one started, so that lease has ended by this time.
+        self._previous_lease_ends_at = clock() + config.lease_s if config.outwaits_previous_session else float("-inf")
         self._renew_at = self._check_at = self._ping_at = float("-inf")
         snapshot = storage.snapshots.newest()
         if snapshot is not None:
@@ -236,7 +238,9 @@ class Replica:
     def _open_or_renew_session(self, now: float) -> None:
         """Open a session if this node has none, or renew it when that is due."""
         if self.calls.session is None:
-            if not self._is_opening_session:
+            # A replica that lags may miss the previous session. Its nonce is then outdated too, and is refused.
+            is_waiting = now < self._previous_lease_ends_at and self.ledger.sessions.has_open_session(self.node)
+            if not self._is_opening_session and not is_waiting:
                 self._is_opening_session = True
                 nonce = self.ledger.sessions.next_nonce(self.node)
                 command = [Opcode.OPEN_SESSION, self.node, nonce]

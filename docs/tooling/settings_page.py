@@ -21,6 +21,7 @@ VARIABLES = {
     "QUORATE_WORKERS_TOKEN": "Token that authenticates remote workers. Set it on the node and on its workers.",
     "QUORATE_HTTP_AUTHORIZATION_<NAME>": "`Authorization` header that a node sends to the HTTP service `NAME`.",
     "QUORATE_OWN_<NAME>": "Set by a node for its workers, so that a `Client()` in a handler reaches that node.",
+    "QUORATE_IS_CHECKING": "Set by `quorate node --check` for the workers in which it loads the handlers.",
     "QUORATE_CACHE": "Directory for the downloads of the development broker. Default: `~/.cache/quorate`.",
 }
 

@@ -37,6 +37,20 @@ groups:
         annotations:
           summary: "Kafka is unreachable, or no node is reading some partitions. Check the brokers, and run `quorate doctor`."
 
+      - alert: QuorateKafkaOrDiskFails
+        expr: group by (job, namespace, about, action, reason) (quorate_problem{level="error"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tasks are held up by a {{ $labels.about }} problem ({{ $labels.action }}: {{ $labels.reason }}). Run `quorate status` for the remedy."
+
+      - alert: QuorateKafkaIsImpaired
+        expr: group by (job, namespace, action, reason) (quorate_problem{level="warning"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Kafka refuses or throttles some requests ({{ $labels.action }}: {{ $labels.reason }}). Run `quorate status` for the remedy."
+
       # Each node is compared with itself, because a non-voting node counts one more member than the voters do.
       - alert: QuorateMemberIsAway
         expr: quorate_members_connected < quorate_members
@@ -52,12 +66,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running but not ready. Run `quorate doctor` for the reason."
 
-      # The lane has queued tasks, runs none, and is not paused.
+      # The lane has queued tasks, runs none, and is not paused. Short runs fall between scrapes, so starts count too.
       - alert: QuorateLaneStalls
         expr: >
           min_over_time(sum by (job, namespace, lane) (quorate_lane_waiting_tasks)[2m:15s]) > 0
           and max_over_time(sum by (job, namespace, lane) (quorate_lane_running_tasks)[2m:15s]) == 0
           and max by (job, namespace, lane) (quorate_lane_paused) == 0
+          unless sum by (job, namespace, lane) (increase(quorate_lane_started_tasks_total[2m])) > 0
         for: 1m
         labels: {severity: critical}
         annotations:

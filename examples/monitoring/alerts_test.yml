@@ -106,6 +106,12 @@ tests:
       - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="cpu-long", instance="n1"}', values: '5x40'}
       - {series: 'quorate_lane_running_tasks{job="quorate", lane="cpu-long", instance="n1"}', values: '0x40'}
       - {series: 'quorate_lane_paused{job="quorate", lane="cpu-long", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_lane_started_tasks_total{job="quorate", lane="cpu-long", instance="n1"}', values: '7x40'}
+      # A rate limit lets short tasks start, but no scrape finds one running.
+      - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="cpu-short", instance="n1"}', values: '5x40'}
+      - {series: 'quorate_lane_running_tasks{job="quorate", lane="cpu-short", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_lane_paused{job="quorate", lane="cpu-short", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_lane_started_tasks_total{job="quorate", lane="cpu-short", instance="n1"}', values: '0+2x40'}
       - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="io-long", instance="n1"}', values: '5x40'}
       - {series: 'quorate_lane_running_tasks{job="quorate", lane="io-long", instance="n1"}', values: '0x40'}
       - {series: 'quorate_lane_paused{job="quorate", lane="io-long", instance="n1"}', values: '1x40'}
@@ -123,6 +129,27 @@ tests:
           - exp_labels: {severity: critical, job: quorate, lane: cpu-long}
             exp_annotations:
               summary: "Lane cpu-long has queued tasks but none is running. Run `quorate lanes --why` to see the scheduling decisions."
+
+  - name: a problem with Kafka or a disk is reported once for the cluster
+    interval: 1m
+    input_series:
+      - {series: 'quorate_problem{job="quorate", instance="n1", about="disk", action="write", reason="FULL", level="error"}', values: '1x20'}
+      - {series: 'quorate_problem{job="quorate", instance="n2", about="disk", action="write", reason="FULL", level="error"}', values: '1x20'}
+      - {series: 'quorate_problem{job="quorate", instance="n1", about="kafka", action="transfer", reason="QUOTA", level="warning"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: QuorateKafkaIsImpaired, eval_time: 5m, exp_alerts: []}
+      - alertname: QuorateKafkaOrDiskFails
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: quorate, about: disk, action: write, reason: FULL}
+            exp_annotations:
+              summary: "Tasks are held up by a disk problem (write: FULL). Run `quorate status` for the remedy."
+      - alertname: QuorateKafkaIsImpaired
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: quorate, action: transfer, reason: QUOTA}
+            exp_annotations:
+              summary: "Kafka refuses or throttles some requests (transfer: QUOTA). Run `quorate status` for the remedy."
 
   - name: a task waits for more than 15 minutes
     interval: 1m

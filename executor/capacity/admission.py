@@ -102,19 +102,40 @@ class Capacity:
         # A handler and kind is `isolated` while one of its queued tasks must run alone in a process.
         if profile.is_blocked or not self._snapshot.is_accepting or profile.handler_kind in self._snapshot.isolated:
             return 0
-        if self._uncounted:
-            self._update_counts()
-        load, pool = _task_load(profile), self._pool(profile)
-        if profile.lane.is_long:
-            room = self._long_room(pool)
-        elif profile.is_unknown:
-            room = self._unknown_room(pool, profile.handler_kind)
-        else:
-            free = (pool.state.slots - pool.long - pool.unknown) * SLOT - pool.short_load
-            room = -(-free // load)  # rounded up
-        queued_max = STARTING_TASKS_MAX if pool.state.is_starting else QUEUE_TASKS_MAX
-        room = self._within_limits(profile, load, min(room, queued_max - pool.queued, self._total_room))
+        slot_room = self._slot_room(profile, profile.handler_kind)
+        room = self._within_limits(profile, _task_load(profile), slot_room)
         return self._batch_room(profile, room) if profile.batch_size else room
+
+    def is_full(self, handler: str, kind: str = "") -> bool:
+        """Return whether no slot is free for these tasks, whatever their handler's own limits.
+
+        The answer is the same for all tasks with the same `slot_class`, so a caller need not ask about the others.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        profile = self._profile(handler, kind)
+        return not self._snapshot.is_accepting or (not profile.is_blocked and self._slot_room(profile, None) <= 0)
+
+    def slot_class(self, handler: str, kind: str = "") -> Hashable:
+        """Return a value that is equal for tasks that may use exactly the same slots. It subdivides `group`.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        profile = self._profile(handler, kind)
+        return profile.pool, profile.lane.is_long, profile.is_unknown
+
+    def queue_kind(self, handler: str, kind: str) -> str:
+        """Return the kind under which these tasks are scheduled, which is "" if the handler has too many kinds.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        return self._profile(handler, kind).handler_kind[1]
 
     def reserve(self, handler: str, kind: str, count: int) -> None:
         """Count tasks that are about to be offered, so that later calls of `room` allow for them.
@@ -183,6 +204,21 @@ class Capacity:
             pool = self._pools[profile.pool] = _PoolUse(state, state.long, state.unknown, short_tasks_load)
         return pool
 
+    def _slot_room(self, profile: Profile, handler_kind: HandlerKind | None) -> int:
+        """Return how many more such tasks fit in their pool. With None, assume that none of them is running."""
+        if self._uncounted:
+            self._update_counts()
+        pool = self._pool(profile)
+        if profile.lane.is_long:
+            room = self._long_room(pool)
+        elif profile.is_unknown:
+            room = self._unknown_room(pool, handler_kind)
+        else:
+            free = (pool.state.slots - pool.long - pool.unknown) * SLOT - pool.short_load
+            room = -(-free // _task_load(profile))  # rounded up
+        queued_max = STARTING_TASKS_MAX if pool.state.is_starting else QUEUE_TASKS_MAX
+        return min(room, queued_max - pool.queued, self._total_room)
+
     def _long_room(self, pool: _PoolUse) -> int:
         """Return how many more long tasks fit in the pool.
 
@@ -208,7 +244,7 @@ class Capacity:
         minimum = 1 if has_no_long_task else 0
         return min(room, max(minimum, idle_slots), state.slots - occupied)
 
-    def _unknown_room(self, pool: _PoolUse, handler_kind: HandlerKind) -> int:
+    def _unknown_room(self, pool: _PoolUse, handler_kind: HandlerKind | None) -> int:
         """Return how many more unknown tasks fit in the pool.
 
         They use the long tasks' slots first. When those are full, one task of a handler and kind may run in a

@@ -10,7 +10,10 @@ its main loop, called *turns*, start late.
 
 from __future__ import annotations
 
+import sys
 from collections import deque
+
+from quorate.executor.stats import MemoryUse
 
 MEMORY_SHARE_MAX = 0.8  # memory pressure starts above this share of the memory limit
 MEMORY_SHARE_LOW = 0.75  # memory pressure ends at this share
@@ -25,17 +28,27 @@ LONG_MIN = 2  # CPU pressure never reduces the slots for long tasks below this
 
 
 class Pressure:
-    """Tracks memory and CPU pressure. `closed_long_slots` is the number of closed slots for long tasks."""
+    """Tracks memory and CPU pressure.
+
+    Attributes:
+        base_bytes: The memory in use without the programs of running tasks.
+        closed_long_slots: The number of closed slots for long tasks.
+    """
 
     def __init__(self) -> None:
         self.is_short_of_memory = False
-        self.memory_share = 0.0
+        self.memory = MemoryUse(0, sys.maxsize)
+        self.base_bytes = self._last_base_bytes = 0
         self.closed_long_slots = 0
         self._lags_s: deque[float] = deque(maxlen=LAGS_KEPT)
         self._last_turn_at_s: float | None = None  # None if the executor was idle in its last turn
         self._lag_recorded_at_s = 0.0  # at most one lag is recorded per `TURN_S`, however frequent the turns are
         self._calm_since_s: float | None = None  # start of the wait to reopen a slot; None unless CPU pressure is low
         self._changed_s = 0.0  # when a slot was last closed or reopened
+
+    def record_base(self, base_bytes: int) -> None:
+        """Keep the higher of two readings, because a reading is too low if programs have ended since a heartbeat."""
+        self.base_bytes, self._last_base_bytes = max(0, base_bytes, self._last_base_bytes), base_bytes
 
     def record_turn(self, now: float, *, is_busy: bool) -> None:
         """Record a turn of the executor's thread. While it is busy, any interval beyond `TURN_S` counts as lag."""
@@ -54,18 +67,18 @@ class Pressure:
             return 0.0
         return sorted(self._lags_s)[int(len(self._lags_s) * 0.99)]
 
-    def update(self, memory_share: float, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
+    def update(self, memory: MemoryUse, cpu_pressure: float, long_slots: int, now: float) -> list[tuple[str, str]]:
         """Update the state from new readings of memory use and CPU pressure.
 
         `long_slots` is the number of slots that long tasks may currently use. Returns `(decision, reason)` for each
         resulting change.
         """
         changes: list[tuple[str, str]] = []
-        was_short, self.memory_share = self.is_short_of_memory, memory_share
-        self.is_short_of_memory = memory_share > (MEMORY_SHARE_LOW if was_short else MEMORY_SHARE_MAX)
+        was_short, self.memory = self.is_short_of_memory, memory
+        self.is_short_of_memory = memory.share > (MEMORY_SHARE_LOW if was_short else MEMORY_SHARE_MAX)
         if was_short != self.is_short_of_memory:
             decision = "stop accepting tasks and adding slots" if not was_short else "resume accepting tasks"
-            changes.append((decision, f"memory in use: {memory_share:.0%} of the limit"))
+            changes.append((decision, f"memory in use: {memory.share:.0%} of the limit"))
         changes += self._adjust_long_slots(cpu_pressure, long_slots, now)
         return changes
 

@@ -12,6 +12,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from quorate.executor.annotations import signature_of
 from quorate.executor.checks.answer import Check, CheckReturn, validate_settle_time
 from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError, HandlerLoadError
@@ -142,6 +143,6 @@ def is_coroutine(check: Check) -> bool:
 
 def _has_context(function: Callable[..., object]) -> bool:
     try:
-        return "context" in inspect.signature(function).parameters
+        return "context" in signature_of(function).parameters
     except (ValueError, TypeError):
         return False

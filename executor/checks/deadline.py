@@ -6,15 +6,14 @@ the connections down at the deadline, which ends a pending read immediately.
 
 from __future__ import annotations
 
-import os
 import socket
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from types import TracebackType
 
 
 class Deadline:
-    """A context manager that shuts down the connections passed to `watch` after `timeout_s`, and sets `is_expired`."""
+    """A context manager that shuts down the connections opened by `connect` after `timeout_s`, and sets `is_expired`."""
 
     def __init__(self, timeout_s: float) -> None:
         self.is_expired = False
@@ -37,19 +36,36 @@ class Deadline:
                 each.close()
             self._sockets.clear()
 
-    def watch(self, connection: socket.socket) -> None:
+    def connect(self, address: tuple[str, int], timeout_s: float | None, _source: object = None) -> socket.socket:
+        """Like `socket.create_connection`. The deadline covers connecting, a proxy's tunnel and a TLS handshake too."""
+        failure = OSError(f"{address[0]} has no address")
+        for family, kind, protocol, _, target in socket.getaddrinfo(*address, type=socket.SOCK_STREAM):
+            try:
+                with ExitStack() as unless_connected:
+                    connection = unless_connected.enter_context(socket.socket(family, kind, protocol))
+                    connection.settimeout(timeout_s)
+                    self._watch(connection)
+                    connection.connect(target)
+                    self._require_time()  # shutting down has no effect on a socket that has yet to connect
+                    unless_connected.pop_all()
+                    return connection
+            except OSError as error:
+                failure = error
+        raise failure
+
+    def _require_time(self) -> None:
+        if self.is_expired:
+            raise TimeoutError
+
+    def _watch(self, connection: socket.socket) -> None:
         """Watch a duplicate of the socket, because wrapping it in TLS detaches the original object."""
         with self._lock:
-            self._sockets.append(socket.socket(fileno=os.dup(connection.fileno())))
-            if self.is_expired:
-                self._shut_down_sockets()
+            self._require_time()
+            self._sockets.append(connection.dup())
 
     def _expire(self) -> None:
         with self._lock:
             self.is_expired = True
-            self._shut_down_sockets()
-
-    def _shut_down_sockets(self) -> None:
-        for each in self._sockets:
-            with suppress(OSError):  # the peer may already have closed it
-                each.shutdown(socket.SHUT_RDWR)
+            for each in self._sockets:
+                with suppress(OSError):  # the peer may already have closed it
+                    each.shutdown(socket.SHUT_RDWR)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import imaplib
 import re
+import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -168,12 +169,8 @@ class EmailCheck:
         return CheckResult(Answer.NOT_DONE, f"{expected_id} is not in {where}")
 
     def _search(self, expected_id: str, password: str, deadline: Deadline) -> bool:
-        imap: imaplib.IMAP4
-        if self._security is Security.TLS:
-            tls = self._tls or ssl.create_default_context()
-            imap = _DeadlineImapTls(self._host, self._port, tls, self._timeout_s, deadline)
-        else:
-            imap = _DeadlineImap(self._host, self._port, self._timeout_s, deadline)
+        tls = (self._tls or ssl.create_default_context()) if self._security is Security.TLS else None
+        imap = _DeadlineImap(self._host, self._port, tls, self._timeout_s, deadline)
         try:
             imap.login(self._user, password)
             _ok_data(imap.select(_quoted(self._mailbox), readonly=True))
@@ -213,24 +210,12 @@ def _quoted(text: str) -> str:
 
 
 class _DeadlineImap(imaplib.IMAP4):
-    """An IMAP connection that the deadline can shut down, even while it waits for the greeting."""
+    """An IMAP connection that the deadline can shut down at any point. It uses TLS unless `tls` is None."""
 
-    def __init__(self, host: str, port: int, timeout_s: float, deadline: Deadline) -> None:
-        self._deadline = deadline
+    def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, timeout_s: float, deadline: Deadline) -> None:
+        self._tls, self._deadline = tls, deadline
         super().__init__(host, port, timeout_s)
 
-    def open(self, host: str = "", port: int = 143, timeout: float | None = None) -> None:
-        super().open(host, port, timeout)
-        self._deadline.watch(self.sock)
-
-
-class _DeadlineImapTls(imaplib.IMAP4_SSL):
-    """An IMAP connection over TLS that the deadline can shut down once the handshake is complete."""
-
-    def __init__(self, host: str, port: int, tls: ssl.SSLContext, timeout_s: float, deadline: Deadline) -> None:
-        self._deadline = deadline
-        super().__init__(host, port, ssl_context=tls, timeout=timeout_s)
-
-    def open(self, host: str = "", port: int | None = 993, timeout: float | None = None) -> None:
-        super().open(host, port, timeout)
-        self._deadline.watch(self.sock)
+    def _create_socket(self, timeout: float | None) -> socket.socket:
+        connection = self._deadline.connect((self.host, self.port), timeout)
+        return connection if self._tls is None else self._tls.wrap_socket(connection, server_hostname=self.host)

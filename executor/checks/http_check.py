@@ -224,12 +224,6 @@ class _DeadlineHandler(urllib.request.HTTPHandler):
 
 
 def _with_deadline(connection: http.client.HTTPConnection, deadline: Deadline) -> http.client.HTTPConnection:
-    """Make the connection register its socket with the deadline as soon as it has connected."""
-    connect = connection.connect
-
-    def connect_watched() -> None:
-        connect()
-        deadline.watch(connection.sock)
-
-    connection.connect = connect_watched  # type: ignore[method-assign]
+    """Make the connection open its socket through the deadline."""
+    connection._create_connection = deadline.connect  # type: ignore[attr-defined]
     return connection

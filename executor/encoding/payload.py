@@ -7,16 +7,18 @@ example. Otherwise a `PayloadError` says where the value is, such as `value['ite
 An argument may contain a *model*: a dataclass or pydantic instance. The model is sent as a map, and the argument is
 marked as *typed*, so that the worker rebuilds the model from the handler's annotation.
 
-Workers in other languages must be able to read the msgpack data, so two things are kept out of it: the list of typed
-arguments, and the name of each datetime's time zone. A payload that has either starts with a prefix:
+Workers in other languages must be able to read the msgpack data, so three things are kept out of it: the list of typed
+arguments, the repairs of models, and the name of each datetime's time zone. A payload that has any of them starts with
+a prefix:
 
-    MARKER, zone names and typed arguments, msgpack data
+    MARKER, zone names, typed arguments and repairs, msgpack data
 """
 
 from __future__ import annotations
 
 import uuid
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import date, datetime
 from decimal import Decimal
 from functools import partial
@@ -24,7 +26,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from quorate.executor.encoding.plain_values import equal_value, nearest_value
+from quorate.executor.encoding.plain_values import equal_value, nearest_value, require_plain
 from quorate.executor.encoding.time_zones import (
     MARKER,
     decode_zones,
@@ -36,48 +38,18 @@ from quorate.executor.encoding.time_zones import (
 )
 from quorate.executor.errors import PayloadError, ValueLost
 from quorate.executor.typed_values.flattening import contains_model, flatten
+from quorate.executor.typed_values.rehearsal import Use, find_repairs
+from quorate.executor.typed_values.repairs import Repair, attach_repairs
 
 PAYLOAD_BYTES_MAX = 900_000
-DEPTH_MAX = 100
 READ_WHOLE_BYTES = 1000  # `call_shape` decodes arguments up to this size; above it, skipping values is faster
 WHY_CHARS_MAX = 500  # the maximum length of the reason in an `encode_lost` placeholder
 _EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
 _EXT_FIRST_BYTES = {0xC7, 0xC8, 0xC9, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8}  # a msgpack extension starts with one
 _ONLY_STR = frozenset({str})
-_PLAIN = frozenset({type(None), bool, float, bytes})  # every value of these types can be encoded
+_NO_POSITIONS: frozenset[int | str] = frozenset()
 
-
-def _check_types(value: object, path: str, depth: int) -> None:
-    """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
-    kind = type(value)
-    if kind in _PLAIN or kind is Decimal or kind is uuid.UUID or kind is date:
-        return
-    if isinstance(value, int) and kind is int:
-        if not -(2**63) <= value < 2**64:
-            raise PayloadError(f"{path}: the int has more than 64 bits; send it as str or Decimal")
-    elif isinstance(value, str) and kind is str:
-        try:
-            value.encode()
-        except UnicodeEncodeError as error:
-            raise PayloadError(f"{path}: the str is not valid Unicode ({error.reason}); send bytes") from None
-    elif isinstance(value, datetime) and kind is datetime:
-        if value.utcoffset() is None:
-            raise PayloadError(f"{path}: the datetime has no time zone; set one, such as tzinfo=timezone.utc")
-    elif depth >= DEPTH_MAX:
-        raise PayloadError(f"{path[:200]}: nested deeper than {DEPTH_MAX} (or it contains itself); flatten it")
-    elif isinstance(value, list | tuple) and kind in (list, tuple):
-        for index, item in enumerate(value):
-            if type(item) not in _PLAIN:
-                _check_types(item, f"{path}[{index}]", depth + 1)
-    elif isinstance(value, dict) and kind is dict:
-        for name, item in value.items():
-            if type(name) not in (str, int):
-                raise PayloadError(f"{path}: a dict key is a {type(name).__name__}; use str or int keys")
-            _check_types(name, f"{path} key {name!r}", depth + 1)
-            # Shorten a long key, because the path is copied for every value below it.
-            _check_types(item, f"{path}[{name!r:.100}]", depth + 1)
-    else:
-        raise PayloadError(f"{path}: a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first")
+TypedArguments = Mapping[int | str, Repair]  # by position or name, the repairs of each argument that contained a model
 
 
 def _to_ext(zones: list[str], value: object) -> msgpack.ExtType:
@@ -116,12 +88,12 @@ def _from_ext_with_zone(zones: Iterator[str], code: int, data: bytes) -> object:
     return in_zone(value, next(zones, "")) if isinstance(value, datetime) else value
 
 
-def _encode(value: object, path: str, typed: Sequence[int | str] = ()) -> bytes:
+def _encode(value: object, path: str, typed: Sequence[int | str] = (), repairs: object = None) -> bytes:
     """Encode a value. Raises `PayloadError` if it is too large; the caller has checked its types."""
     zones: list[str] = []
     data = msgpack.packb(value, default=partial(_to_ext, zones))
-    if zones or typed:
-        prefix = encode_zones(zones, typed)
+    if zones or typed or repairs:
+        prefix = encode_zones(zones, typed, _encode(repairs, path) if repairs else b"")
         data = join_zones(data, prefix)
     return _check_size(data, path)
 
@@ -135,16 +107,17 @@ def _check_size(data: bytes, path: str) -> bytes:
     return data
 
 
-def _decode(data: bytes) -> tuple[Any, Collection[int | str]]:
-    """Return the value, and the positions and names of its typed arguments."""
+def _decode(data: bytes) -> tuple[Any, frozenset[int | str], Any]:
+    """Return the value, the positions and names of its typed arguments, and its repairs or `None`."""
     if len(data) > PAYLOAD_BYTES_MAX:
         raise PayloadError(f"a payload of {len(data)} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")
     try:
         if data[:1] != MARKER:
-            return msgpack.unpackb(data, ext_hook=_from_ext, strict_map_key=False), ()
+            return msgpack.unpackb(data, ext_hook=_from_ext, strict_map_key=False), _NO_POSITIONS, None
         data, prefix = split_zones(data)
-        zones, typed = decode_zones(prefix)
-        return msgpack.unpackb(data, ext_hook=partial(_from_ext_with_zone, zones), strict_map_key=False), typed
+        zones, typed, repairs = decode_zones(prefix)
+        value = msgpack.unpackb(data, ext_hook=partial(_from_ext_with_zone, zones), strict_map_key=False)
+        return value, typed, _decode(repairs)[0] if repairs else None
     except PayloadError:
         raise
     except (ValueError, TypeError, ArithmeticError, RecursionError, msgpack.UnpackException) as error:
@@ -173,11 +146,17 @@ def encode_value(value: object) -> bytes:
     if type(value) is Encoded:
         return _check_size(value, "value")
     try:
-        _check_types(value, "value", 0)
+        require_plain(value, "value", 0)
     except PayloadError:
-        value = nearest_value(value)
-        _check_types(value, "value", 0)
-    return _encode(value, "value")
+        pass
+    else:
+        return _encode(value, "value")
+    plain = nearest_value(value)
+    require_plain(plain, "value", 0)
+    if repairs := find_repairs(value, plain, Use.CONVERTIBLE, "value"):
+        with suppress(PayloadError):  # a result that fits only without its repairs is better than none
+            return _encode(plain, "value", repairs=repairs)
+    return _encode(plain, "value")
 
 
 def encode_lost(why: str) -> bytes:
@@ -202,7 +181,8 @@ def decode_value(data: bytes) -> Any:
         PayloadError: The data is malformed or too large, it names an unknown time zone, or it records that the
             handler's return value could not be encoded.
     """
-    return _decode(data)[0]
+    value, _, repairs = _decode(data)
+    return attach_repairs(value, repairs) if repairs else value
 
 
 def lost_value(data: bytes) -> str | None:
@@ -232,39 +212,51 @@ def encode_arguments(args: Sequence[object], kwargs: Mapping[str, object]) -> by
         The encoded arguments, at most `PAYLOAD_BYTES_MAX` (900,000) bytes long.
 
     Raises:
-        PayloadError: An argument contains an unsupported type or is nested too deeply, or the arguments are too large.
+        PayloadError: An argument contains an unsupported type or is nested too deeply, a model would not arrive as it
+            was sent, or the arguments are too large.
     """
+    return encode_call(args, kwargs, lambda _: Use.REBUILT)
+
+
+def encode_call(args: Sequence[object], kwargs: Mapping[str, object], use_of: Callable[[int | str], Use]) -> bytes:
+    """Like `encode_arguments`. `use_of` returns what the handler does with the argument at a position or name."""
     # Most calls contain only supported types, and are encoded as they are. Others are converted below.
     call = [list(args), dict(kwargs)]
     try:
-        _check_types(call, "arguments", 0)
+        require_plain(call, "arguments", 0)
     except PayloadError:
         pass
     else:
         return _encode(call, "arguments")
-    typed: list[int | str] = []
+    typed: dict[int | str, tuple[object, object]] = {}
 
     def convert(position_or_name: int | str, value: object) -> object:
         """Convert one argument, and add it to `typed` if it contained a model."""
         if not contains_model(value):
             return equal_value(value)
-        typed.append(position_or_name)
-        return flatten(value)
+        plain = flatten(value)
+        typed[position_or_name] = (value, plain)
+        return plain
 
     names: Any = equal_value(dict.fromkeys(kwargs))  # converts any keyword that is a subclass of str to a str
     named = {name: convert(name, value) for name, value in zip(names, kwargs.values(), strict=True)}
     positional = [convert(position, value) for position, value in enumerate(args)]
     call = [positional, named]
-    _check_types(call, "arguments", 0)
-    return _encode(call, "arguments", typed)
+    require_plain(call, "arguments", 0)
+    repairs = {one: find_repairs(*forms, use_of(one), f"arguments[{one!r}]") for one, forms in typed.items()}
+    return _encode_typed(call, repairs)
+
+
+def _encode_typed(call: list[Any], typed: TypedArguments) -> bytes:
+    return _encode(call, "arguments", list(typed), {one: repair for one, repair in typed.items() if repair})
 
 
 def with_keyword(arguments: bytes, name: str, value: object) -> bytes:
     """Return encoded arguments with one more keyword argument, which must be a plain value. Raises `PayloadError`."""
     args, kwargs, typed = decode_call(arguments)
     call = [args, {**kwargs, name: value}]
-    _check_types(call, "arguments", 0)
-    return _encode(call, "arguments", sorted((one for one in typed if one != name), key=repr))
+    require_plain(call, "arguments", 0)
+    return _encode_typed(call, {one: typed[one] for one in sorted(typed, key=repr) if one != name})
 
 
 def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
@@ -284,15 +276,26 @@ def decode_arguments(data: bytes) -> tuple[list[Any], dict[str, Any]]:
     return args, kwargs
 
 
-def decode_call(data: bytes) -> tuple[list[Any], dict[str, Any], Collection[int | str]]:
-    """Like `decode_arguments`, but also return the positions and names of the arguments that contained a model."""
-    value, typed = _decode(data)
+def decode_call(data: bytes) -> tuple[list[Any], dict[str, Any], TypedArguments]:
+    """Like `decode_arguments`, but also return the arguments that contained a model."""
+    value, positions, repairs = _decode(data)
+    typed = {one: repairs.get(one, {}) if type(repairs) is dict else {} for one in positions} if positions else {}
     # A `match` statement would cost 2 us, and this code runs for every task.
     if type(value) is list and len(value) == 2:
         args, kwargs = value
         if type(args) is list and type(kwargs) is dict and (not kwargs or {type(name) for name in kwargs} == _ONLY_STR):
             return args, kwargs, typed
     raise PayloadError("the bytes are not encoded arguments; create them with encode_arguments(args, kwargs)")
+
+
+def model_refusal(arguments: bytes) -> str | None:
+    """Return why a model in encoded arguments cannot be rebuilt, if the sender has left that refusal to the node."""
+    if arguments[:1] != MARKER or b"refusal" not in (prefix := split_zones(arguments)[1]):
+        return None
+    with suppress(PayloadError, ValueError, TypeError, AttributeError):  # the worker reports damaged repairs
+        repairs = _decode(decode_zones(prefix)[2])[0].values()
+        return next((str(repair["refusal"])[:WHY_CHARS_MAX] for repair in repairs if "refusal" in repair), None)
+    return None
 
 
 class CallShape(NamedTuple):

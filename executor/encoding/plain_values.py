@@ -1,4 +1,4 @@
-"""Converts values of unsupported types to plain values that msgpack can encode.
+"""Defines the *plain* values, which a payload can hold, and converts values of other types to them.
 
 `equal_value` makes only conversions whose result equals the original, such as `numpy.int64` to `int` or `OrderedDict`
 to `dict`. It is used for a task's arguments, which must arrive as the caller passed them.
@@ -12,19 +12,76 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping, Set
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
-from typing import Any
+from typing import Any, cast
+from uuid import UUID
 
-_SCALAR_TYPES: tuple[Any, ...] = (bool, int, float, str, bytes)
+from quorate.executor.errors import PayloadError
+
+# Each function copies the content of a subclass's instance. `str(value)` would call the subclass's own `__str__`.
+_COPIES: dict[Any, Callable[[Any], object]] = {
+    bool: bool,
+    int: int.__int__,
+    float: float.__float__,
+    str: str.__str__,
+    bytes: bytes.__bytes__,
+}
+_SCALAR_TYPES = tuple(_COPIES)
+_PLAIN = frozenset({type(None), bool, float, bytes})  # every value of these types can be encoded
 _TEXT_MODULES = ("ipaddress", "pydantic.networks")  # their address and URL types are converted to strings
 DEPTH_MAX = 100
 
 
+def require_plain(value: object, path: str, depth: int) -> None:
+    """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
+    kind = type(value)
+    if kind in _PLAIN or kind is Decimal or kind is UUID or kind is date:
+        return
+    if isinstance(value, int) and kind is int:
+        if not -(2**63) <= value < 2**64:
+            raise PayloadError(f"{path}: the int has more than 64 bits; send it as str or Decimal")
+    elif isinstance(value, str) and kind is str:
+        try:
+            value.encode()
+        except UnicodeEncodeError as error:
+            raise PayloadError(f"{path}: the str is not valid Unicode ({error.reason}); send bytes") from None
+    elif isinstance(value, datetime) and kind is datetime:
+        if value.utcoffset() is None:
+            raise PayloadError(f"{path}: the datetime has no time zone; set one, such as tzinfo=timezone.utc")
+    elif depth >= DEPTH_MAX:
+        raise PayloadError(f"{path[:200]}: nested deeper than {DEPTH_MAX} (or it contains itself); flatten it")
+    elif isinstance(value, list | tuple) and kind in (list, tuple):
+        for index, item in enumerate(value):
+            if type(item) not in _PLAIN:
+                require_plain(item, f"{path}[{index}]", depth + 1)
+    elif isinstance(value, dict) and kind is dict:
+        for name, item in value.items():
+            if type(name) not in (str, int):
+                raise PayloadError(f"{path}: a dict key is a {type(name).__name__}; use str or int keys")
+            require_plain(name, f"{path} key {name!r}", depth + 1)
+            # Shorten a long key, because the path is copied for every value below it.
+            require_plain(item, f"{path}[{name!r:.100}]", depth + 1)
+    else:
+        raise PayloadError(f"{path}: a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first")
+
+
 def equal_value(value: object, depth: int = 0) -> object:
     """Return an equal value of a supported type, or the value itself if there is none."""
+    if isinstance(value, Mapping) and has_repeated_keys(value):
+        return value
     return _convert_with(value, equal_value, depth)
+
+
+def has_repeated_keys(mapping: Any) -> bool:
+    """Return whether a key has several values, as in a query string. A dict would keep only one of them."""
+    if type(mapping) is dict:
+        return False
+    if hasattr(type(mapping), "getlist"):  # Django, Werkzeug and Starlette
+        return any(len(mapping.getlist(name)) > 1 for name in mapping)
+    return len(dict(mapping.items())) < len(mapping)
 
 
 def nearest_value(value: object, depth: int = 0) -> object:
@@ -37,11 +94,30 @@ def nearest_value(value: object, depth: int = 0) -> object:
         return value.total_seconds()
     if isinstance(value, Set):
         value = list(value)
+    elif _is_array(value):
+        value = cast(Any, value).tolist()
     elif dataclasses.is_dataclass(value) and not isinstance(value, type):
         value = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
     elif callable(dump := getattr(value, "model_dump", None)) and not isinstance(value, type):  # pydantic
         value = dump()
+    if isinstance(value, Mapping) and len(renamed := {nearest_key(k): v for k, v in value.items()}) == len(value):
+        value = renamed
     return _convert_with(value, nearest_value, depth)
+
+
+def _is_array(value: Any) -> bool:
+    """Return whether this is a numpy array of numbers or text."""
+    return type(value).__module__ == "numpy" and type(value).__name__ == "ndarray" and value.dtype.kind in "biufU"
+
+
+def nearest_key(name: object) -> object:
+    """Convert a dict key to text or an integer. Any other key is left for the encoder to reject."""
+    if type(name) is str:
+        return name
+    plain = nearest_value(name)
+    if isinstance(plain, UUID | Decimal | date):
+        return str(plain)
+    return plain if isinstance(plain, str | int) else name
 
 
 def _convert_key(name: object) -> object:
@@ -61,9 +137,22 @@ def _convert_with(value: object, convert_item: Callable[[Any, int], object], dep
         return {_convert_key(name): convert_item(one, depth + 1) for name, one in value.items()}
     if isinstance(value, list | tuple):
         return [convert_item(one, depth + 1) for one in value]
-    for base in _SCALAR_TYPES:
+    return _equal_scalar(value)
+
+
+def _equal_scalar(value: Any) -> object:
+    """Convert a subclass of a built-in scalar type, a numpy scalar or a lazy string to the built-in type."""
+    if value is None or type(value) in _COPIES:
+        return value
+    for base, copy in _COPIES.items():
         if isinstance(value, base):
-            return base(value.value if isinstance(value, Enum) else value)  # str() of an enum can be its name
-    if type(value).__module__ == "numpy" and getattr(value, "shape", None) == () and not isinstance(value, date):
-        return value.item()  # type: ignore[attr-defined]
+            if isinstance(value, Enum) and isinstance(value.value, base):
+                value = value.value
+            # A proxy, such as Django's `SimpleLazyObject`, passes `isinstance` without being an instance.
+            return copy(value if issubclass(type(value), base) else base(value))
+    if type(value).__module__ == "numpy" and getattr(value, "shape", None) == ():
+        item = value.item()
+        return value if value.dtype.kind in "mM" and type(item) is int else item  # nanoseconds would lose their unit
+    if hasattr(type(value), "casefold") and (value == str(value)) is True:  # such as `gettext_lazy` or `UserString`
+        return str.__str__(str(value))
     return value

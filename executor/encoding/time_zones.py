@@ -10,6 +10,7 @@ datetimes in Paris followed by one with a fixed offset, it is:
 Despite its name, which stored records and gRPC messages also use, `zones` holds one more thing. A dataclass or a
 pydantic model is encoded as an ordinary map, which any worker can read. So that a Python worker can rebuild the
 objects, a last entry lists the arguments that contained them, by position or name: `{"typed": [0, "customer"]}`.
+That entry may also have `"repairs"`, the encoded repairs of `typed_values/repairs.py`, which version 0.3 ignores.
 
 Inside a Quorate process, `zones` is prefixed to the data, so that a payload remains one `bytes` value:
 
@@ -31,7 +32,7 @@ import msgpack
 from quorate.executor.errors import PayloadError
 
 MARKER = b"\xc1"
-TYPED = "typed"
+TYPED, REPAIRS = "typed", "repairs"
 
 
 def split_zones(payload: bytes) -> tuple[bytes, bytes]:
@@ -53,21 +54,32 @@ def join_zones(data: bytes, zones: bytes) -> bytes:
     return MARKER + zones + data if zones else data
 
 
-def encode_zones(names: Sequence[str], typed: Sequence[int | str] = ()) -> bytes:
-    """Encode the `zone_name` of each datetime in a payload, and the positions and names of its typed arguments."""
+def encode_zones(names: Sequence[str], typed: Sequence[int | str] = (), repairs: bytes = b"") -> bytes:
+    """Encode the `zone_name` of each datetime in a payload, its typed arguments and its repairs."""
     # Consecutive datetimes in the same zone share one [name, count] entry.
     entries: list[object] = [[name, len(list(run))] for name, run in groupby(names)] if any(names) else []
-    if typed:
-        entries.append({TYPED: typed})
+    if typed or repairs:
+        entries.append({name: value for name, value in ((TYPED, typed), (REPAIRS, repairs)) if value})
     return bytes(msgpack.packb(entries)) if entries else b""
 
 
-def decode_zones(zones: bytes) -> tuple[Iterator[str], frozenset[int | str]]:
+def decode_zones(zones: bytes) -> tuple[Iterator[str], frozenset[int | str], bytes]:
     """Reverse `encode_zones`. For damaged input, this function or its iterator raises `ValueError` or `TypeError`."""
     entries = list(msgpack.unpackb(zones))
-    typed = entries.pop().get(TYPED, ()) if entries and type(entries[-1]) is dict else ()
+    models = entries.pop() if entries and type(entries[-1]) is dict else {}
     name_per_datetime = (zone for name, count in entries for zone in repeat(name, count))
-    return name_per_datetime, frozenset(typed)
+    return name_per_datetime, frozenset(models.get(TYPED, ())), models.get(REPAIRS, b"")
+
+
+def without_repairs(payload: bytes) -> bytes:
+    """Return encoded arguments as version 0.3 would have written them. A damaged payload is returned unchanged."""
+    data, zones = split_zones(payload)
+    try:
+        entries = msgpack.unpackb(zones)
+        del entries[-1][REPAIRS]
+        return join_zones(data, msgpack.packb(entries))
+    except (ValueError, TypeError, LookupError, msgpack.UnpackException):
+        return payload
 
 
 def zone_name(moment: datetime) -> str:

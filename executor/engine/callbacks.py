@@ -25,6 +25,7 @@ class Callbacks:
         labels: Receives changes to how handlers are classified: short or long, and CPU-bound or I/O-bound.
         progress: Receives the progress reports of running handlers.
         capacity: Called when the executor may be able to start more tasks than before.
+        output: Receives `(key, text)` with what running tasks have printed so far.
     """
 
     outcomes: Callable[[list[Outcome]], None]
@@ -33,6 +34,7 @@ class Callbacks:
     labels: Callable[[list[Label]], None] | None
     progress: Callable[[list[Progress]], None] | None
     capacity: Callable[[], None] | None = None
+    output: Callable[[list[tuple[int, str]]], None] | None = None
 
 
 def call_back(callback: Callable[[list[Any]], None] | None, values: list[Any]) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from quorate.executor.capacity.program_costs import ProgramsUse
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.runners.messages import (
@@ -21,6 +22,7 @@ from quorate.executor.runners.messages import (
     TasksAbandoned,
     TasksDone,
     TasksEnded,
+    TasksOutput,
     TasksRecalled,
     TaskWaits,
     WorkerFailed,
@@ -37,6 +39,7 @@ class MessageDispatch:
     """Dispatches runner messages. `progress` collects progress reports until the executor's main loop takes them."""
 
     def __init__(self, scheduler: Scheduler, outcomes: OutcomeTracker, sources: SourceChanges) -> None:
+        self.output: dict[int, str] = {}  # of running tasks, by key, until the owner thread reports it
         self.progress: list[Progress] = []
         self._scheduler, self._outcomes, self._sources = scheduler, outcomes, sources
 
@@ -49,7 +52,7 @@ class MessageDispatch:
             case TasksEnded(rows=rows):  # any other outcome
                 self._outcomes.ended(runner_number, rows, now)
             case Heartbeat():
-                runner.rss_bytes = message.rss_bytes
+                runner.rss_bytes = message.rss_bytes + message.programs_bytes
                 self._scheduler.heartbeat(
                     runner_number,
                     message.rss_bytes,
@@ -57,6 +60,8 @@ class MessageDispatch:
                     now,
                     stuck=message.stuck,
                     abandoned=message.abandoned,
+                    busy_cores=message.busy_cores,
+                    programs={seq: ProgramsUse(*use) for seq, *use in message.programs},
                 )
             case TasksAbandoned(rows=rows):
                 has_leased_task = self._outcomes.abandoned(runner_number, rows, now)
@@ -71,11 +76,15 @@ class MessageDispatch:
                 if task is not None:
                     progress = Progress(task.seq, task.key, message.done, message.total, message.note)
                     self.progress.append(progress)
+            case TasksOutput(texts=texts):
+                for _, number in self._scheduler.find(texts):
+                    if (task := self._scheduler.task(number)) is not None:
+                        self.output[task.key] = texts[task.seq]
             case TaskWaits():  # a task has started or stopped waiting for other tasks
                 self._scheduler.set_waiting(runner_number, message.number, waits=message.waits)
             case WorkerReady(handlers=handlers):
                 self._sources.loaded(runner.source, handlers, now)
-                runner.is_ready = True
+                runner.is_ready, runner.untried_since_s = True, now
                 self._scheduler.ready(runner_number, now)
             case WorkerFailed(why=why):
                 runner.refusal = why

@@ -256,7 +256,7 @@ class OutcomeTracker:
         """
         tasks = self._scheduler.ended(runner, [row[0] for row in rows], now)
         started: Counter[HandlerKind] = Counter()
-        timed_out: Counter[HandlerKind] = Counter()
+        unsuccessful: Counter[HandlerKind] = Counter()
         samples: list[tuple[Task | None, Sequence[Any]]] = []
         failed: list[str] = []  # the handler of each task that failed
         interrupted: Counter[str] = Counter()  # by handler: tasks that started, but neither succeeded nor failed
@@ -270,7 +270,7 @@ class OutcomeTracker:
             # Collect statistics for the tasks that ran.
             if outcome.status not in _NOT_STARTED:
                 started[task.handler, task.kind] += 1
-                timed_out[task.handler, task.kind] += outcome.status is Status.TIMED_OUT
+                unsuccessful[task.handler, task.kind] += outcome.status is not Status.DONE
                 if outcome.status in _FAILURES:
                     failed.append(task.handler)
                     is_batch_failure = outcome.fault is not None and is_shared(outcome.fault)
@@ -292,7 +292,9 @@ class OutcomeTracker:
             failed_runs = failed[:1] if is_batch_failure else failed
             self._report_runs(runner, {handler for handler, _ in started} - set(failed), failed_runs)
         self._tally(started, Counter(failed), interrupted)
-        self._record_samples(started, samples, timed_out, now)
+        self._record_samples(started, samples, unsuccessful, now)
+        if is_batch_failure:
+            self._scheduler.batch_failed(failed[0], now)
         return is_any_held
 
     def _tally(self, counts: Mapping[HandlerKind, int], failed: Counter[str], stopped: Counter[str]) -> None:
@@ -328,7 +330,7 @@ class OutcomeTracker:
         self,
         counts: Mapping[HandlerKind, int],
         samples: Sequence[tuple[Task | None, Sequence[Any]]],
-        timed_out: Mapping[HandlerKind, int],
+        unsuccessful: Mapping[HandlerKind, int],
         now: float,
     ) -> None:
         """Pass the measurements to the scheduler, grouped by handler and kind."""
@@ -337,8 +339,8 @@ class OutcomeTracker:
             if task is not None:
                 by_kind[task.handler, task.kind].append(Sample(*fields))
         for handler_kind, measured in by_kind.items():
-            timeouts = timed_out.get(handler_kind, 0)
-            self._scheduler.measured(*handler_kind, measured, counts[handler_kind], now, timed_out=timeouts)
+            failures = unsuccessful.get(handler_kind, 0)
+            self._scheduler.measured(*handler_kind, measured, counts[handler_kind], now, unsuccessful=failures)
 
     def unsendable(self, runner: int, number: int, why: str, now: float) -> None:
         """Fail a task that cannot be serialized for its runner."""
@@ -421,6 +423,7 @@ class OutcomeTracker:
             self._add(template._replace(seq=task.seq, key=task.key, fault=fault))
         first = next(iter(tasks.values()))
         self._scheduler.tally.failed(first.handler, len(tasks))
+        self._scheduler.batch_failed(first.handler, now)
         self._report_runs(runner, (), [first.handler])
         if (source := self._scheduler.source(runner)) is not None:
             self.deaths.append(Death(source, first, status, template.error or why))

@@ -53,6 +53,9 @@ class Reporter:
         progress, self._dispatch.progress = self._dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []
         callbacks = self._callbacks
+        if self._dispatch.output:  # first, so that the complete output in an outcome replaces it
+            output, self._dispatch.output = self._dispatch.output, {}
+            call_back(callbacks.output, list(output.items()))
         if run_times:
             call_back(callbacks.run_times, run_times)
         if done_ids:

@@ -8,6 +8,7 @@ A function that is passed to `Executor.submit` is not part of any source, so a r
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Iterable
 from typing import assert_never
@@ -19,6 +20,8 @@ from quorate.executor.runners.exit_statuses import KillReason
 from quorate.executor.runners.runner import Runner
 from quorate.executor.task import Status
 
+_log = logging.getLogger(__name__)
+
 UNSENDABLE = (OverflowError, TypeError, ValueError)  # such as a key over 64 bits or a mistyped field
 
 
@@ -27,6 +30,7 @@ def send_batch(runner: Runner, batch: Send, table: HandlerTable, outcomes: Outco
 
     If the batch cannot be serialized, its tasks are sent one by one, so that only the invalid ones fail.
     """
+    runner.untried_since_s = float("-inf")
     functions = table.functions
     if functions:
         not_loaded = {task.handler for task in batch.tasks} & (functions.keys() - runner.loaded)
@@ -50,7 +54,9 @@ def control_runner(runner: Runner, instruction: Recall | Kill | Drain | Resize |
             runner.recall(numbers)
         case Kill(number=number, status=status, why=why):
             runner.kill(KillReason(number=number, status=status, why=why))
-        case Drain():
+        case Drain(warning=warning):
+            if warning:
+                _log.warning("%s is being replaced: %s", runner.name, warning)
             runner.drain(now)
         case Resize(slots=slots):
             runner.resize(slots)

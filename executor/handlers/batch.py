@@ -47,12 +47,11 @@ class Batch:
             raise HandlerError(f"batch: wait_s is {self.wait_s!r}; expected 0 to {WAIT_S_MAX:g} seconds")
 
 
-def size_after(batch: Batch, lost_attempts: int) -> int:
-    """Return the size of the largest batch that a task may join.
+def size_after(batch: Batch, setbacks: int) -> int:
+    """Return the size of the largest batch that a task with this `Task.setbacks` may join.
 
-    `lost_attempts` counts its attempts that ended without an outcome of its own, such as those in a failed batch. After
-    one, the size drops to its square root. After `SHARED_MAX` (two), the task runs alone.
+    After one setback, the size drops to its square root. After `SHARED_MAX` (two), the task runs alone.
     """
-    if lost_attempts >= SHARED_MAX:
+    if setbacks >= SHARED_MAX:
         return 1
-    return math.isqrt(batch.size) if lost_attempts > 0 else batch.size
+    return math.isqrt(batch.size) if setbacks > 0 else batch.size

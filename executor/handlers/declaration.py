@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from quorate.executor.encoding.fields import LOCAL, from_fields, to_fields
-from quorate.executor.errors import HandlerError
+from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.batch import Batch
 from quorate.executor.handlers.guarantee import (
     CHECK_OF,
@@ -26,6 +27,13 @@ from quorate.executor.task import Lane, Resource
 
 NAME_CHARS_MAX = 200
 RATE_MAX = 1_000_000
+
+
+class TimeLimit(NamedTuple):
+    """The option that set a handler's time limit, as errors name it, and the exception that is raised at the limit."""
+
+    option: str = "timeout_s"
+    error: type[TimeLimitExceeded] = TimeLimitExceeded
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +60,7 @@ class Handler:
         finishes_when_cancelled: Whether a cancellation without `kill` lets the running attempt finish.
         module: The Python module that defines the handler, or empty if unknown.
         batch: How tasks are combined into one call, or `None` if each task is its own call.
+        has_own_workers: Whether the handler runs in workers of its own, with exactly `max_running` slots.
         source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:
@@ -75,6 +84,7 @@ class Handler:
     finishes_when_cancelled: bool = False
     module: str = ""
     batch: Batch | None = None
+    has_own_workers: bool = False
     source: Source = field(default=PLAIN, metadata=LOCAL)  # `LOCAL` fields are left out of `to_fields`
 
     def __post_init__(self) -> None:
@@ -152,6 +162,7 @@ class Handler:
             check=None,
             parameters=None,
             batch=None,
+            has_own_workers=False,
         )
 
     def to_fields(self) -> list[object]:

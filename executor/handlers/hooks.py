@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import os
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -12,6 +13,8 @@ from quorate.executor.handlers.registry import qualified_name
 
 H = TypeVar("H", bound=Callable[[], Any])
 F = TypeVar("F", bound=Callable[[Failure], Any])
+
+CHECK_VARIABLE = "QUORATE_IS_CHECKING"  # set for the workers of `quorate node --check`
 
 _after_modules: dict[str, Callable[[], Any]] = {}
 _failure: dict[str, Callable[[Failure], Any]] = {}
@@ -28,11 +31,20 @@ def on_modules_loaded(function: H, /) -> H:
     return function
 
 
+def is_checking() -> bool:
+    """Return whether this worker loads its modules only for `quorate node --check`.
+
+    A hook should then also raise for a problem that is not serious enough to keep a node from starting.
+    """
+    return CHECK_VARIABLE in os.environ
+
+
 def on_worker_start(function: H, /) -> H:
     """Register a function that runs once in each worker process, before its first task.
 
-    Use this decorator to create expensive resources that tasks share, such as a connection or a model. Hooks run in the
-    order of declaration. If one raises an exception, the worker accepts no tasks and the error is reported.
+    Use this decorator to create expensive resources that tasks share, such as a connection. Hooks run in the order of
+    declaration. If one raises an exception, the worker accepts no tasks and the error is reported. A node may start
+    dozens of workers, so load a model with the `setup` option of `handler` instead.
 
     Args:
         function: A function or coroutine function without parameters.

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from typing import Any
 
+from quorate.executor.annotations import signature_of
+
 TEXT_CHARS_MAX = 2000  # a longer signature is not reported, so every call is accepted
 CACHED_CHARS_MAX = 500  # results are cached for calls whose keyword names total at most this length
 _PREFIXES: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
@@ -24,7 +26,7 @@ def describe_parameters(function: Callable[..., Any]) -> str | None:
     if hasattr(function, "__signature__"):  # an overridden signature may differ from the real one
         return None
     try:
-        signature = inspect.signature(function, follow_wrapped=False)
+        signature = signature_of(function, follow_wrapped=False)
     except (TypeError, ValueError):
         return None
     text = _format(parameter for parameter in signature.parameters.values() if parameter.name != "context")

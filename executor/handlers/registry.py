@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from quorate.executor.annotations import signature_of
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.batch import ANY_PARAMETERS, Batch
 from quorate.executor.handlers.call import require_list_parameter
 from quorate.executor.handlers.check_option import read_check
-from quorate.executor.handlers.declaration import Handler, parse_lane
-from quorate.executor.handlers.declared_functions import note_function
+from quorate.executor.handlers.declaration import Handler, TimeLimit, parse_lane
+from quorate.executor.handlers.declared_functions import note_handler
 from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
 from quorate.executor.handlers.parameters import describe_parameters
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 RETRY = Retry()  # the default policy; executor/retries.py explains its values
+CONCURRENCY_MAX = 1_000  # a worker can track 1,024 running tasks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +45,7 @@ class RegisteredHandler:
         foreign: For a handler that is not written in Python, the functions that interrupt it and call its check.
         converts_all: Whether plain arguments are converted to their annotated types too.
         checked: If this entry represents a check, the handler that the check belongs to.
+        setup: What each of the handler's own workers calls when it starts.
     """
 
     declaration: Handler
@@ -54,6 +57,8 @@ class RegisteredHandler:
     foreign: ForeignCalls | None = None
     converts_all: bool = False
     checked: RegisteredHandler | None = None
+    setup: Callable[[], object] | None = None
+    time_limit: TimeLimit = TimeLimit()  # noqa: RUF009 - it is immutable
 
 
 _registered: dict[str, RegisteredHandler] = {}
@@ -62,6 +67,11 @@ _registered: dict[str, RegisteredHandler] = {}
 def registered() -> Mapping[str, RegisteredHandler]:
     """Return the handlers declared in this process, by name."""
     return _registered
+
+
+def set_time_limit(name: str, time_limit: TimeLimit) -> None:
+    """Change how the time limit of a declared handler appears to its code, for a library with its own conventions."""
+    _registered[name] = replace(_registered[name], time_limit=time_limit)
 
 
 @overload
@@ -87,6 +97,8 @@ def handler(
     finishes_when_cancelled: bool = False,
     batch: Batch | None = None,
     convert: bool = False,
+    concurrency: int | None = None,
+    setup: Callable[[], object] | None = None,
 ) -> Callable[[F], F]: ...
 def handler(
     function: F | None = None,
@@ -110,6 +122,8 @@ def handler(
     finishes_when_cancelled: bool = False,
     batch: Batch | None = None,
     convert: bool = False,
+    concurrency: int | None = None,
+    setup: Callable[[], object] | None = None,
 ) -> F | Callable[[F], F]:
     """Declare a function or coroutine function as a task handler.
 
@@ -156,6 +170,10 @@ def handler(
             rate limits then apply to calls. Cannot be combined with `threads`.
         convert: Convert every argument to its annotated type, such as a JSON object to a dataclass. By default, only
             arguments in which the caller passed a dataclass or pydantic model are converted.
+        concurrency: Run this many tasks at a time on each node, in workers that only this handler uses. A plain function
+            gets that many processes, and a coroutine or a handler with `threads` gets one. Replaces `max_running`.
+        setup: A function or coroutine function that each of those workers calls when it starts, for example to load a
+            model. Requires `concurrency`.
 
     Returns:
         The function, unchanged, or a decorator if `function` is omitted.
@@ -173,7 +191,7 @@ def handler(
                 f"handler {handler_name!r}: names that start with {CHECK_OF!r} are reserved for checks; "
                 "choose another name"
             )
-        signature = inspect.signature(target)
+        signature = signature_of(target)
         if batch is not None and convert:
             raise HandlerError(
                 f"handler {handler_name!r}: a batch handler has no annotations for its tasks, so convert=True has "
@@ -181,6 +199,7 @@ def handler(
             )
         if batch is not None:
             require_list_parameter(handler_name, signature)
+        _check_own_workers(handler_name, concurrency, setup, max_running)
         parsed_check, check_terms = read_check(
             handler_name, check, when=check_when, timeout_s=check_timeout_s, settle_s=settle_s
         )
@@ -193,7 +212,7 @@ def handler(
             is_async=inspect.iscoroutinefunction(target),
             isolate=isolate,
             threads=threads,
-            max_running=max_running,
+            max_running=concurrency or max_running,
             max_rate=max_rate,
             recycle_after=recycle_after,
             retry=retry,
@@ -201,6 +220,7 @@ def handler(
             check=check_terms,
             parameters=describe_parameters(target) if batch is None else ANY_PARAMETERS,
             batch=batch,
+            has_own_workers=concurrency is not None,
             module=getattr(target, "__module__", None) or "",
         )
         existing = _registered.get(handler_name)
@@ -216,11 +236,23 @@ def handler(
             wants_context="context" in signature.parameters,
             check=parsed_check,
             converts_all=convert,
+            setup=setup,
         )
-        note_function(target, handler_name, declaration.parameters, declaration.module)
+        note_handler(target, declaration)
         return target
 
     return declare if function is None else declare(function)
+
+
+def _check_own_workers(name: str, concurrency: object, setup: object, max_running: int | None) -> None:
+    if concurrency is not None and not (type(concurrency) is int and 1 <= concurrency <= CONCURRENCY_MAX):
+        raise HandlerError(f"handler {name!r}: concurrency is {concurrency!r}; expected 1 to {CONCURRENCY_MAX:,}")
+    if concurrency is not None and max_running is not None:
+        raise HandlerError(f"handler {name!r}: concurrency is also a maximum, so remove max_running")
+    if setup is not None and not callable(setup):
+        raise HandlerError(f"handler {name!r}: setup is {setup!r}; expected a function")
+    if setup is not None and concurrency is None:
+        raise HandlerError(f"handler {name!r}: setup needs concurrency, which decides how many processes call it")
 
 
 def qualified_name(function: Callable[..., Any]) -> str:

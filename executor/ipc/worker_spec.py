@@ -25,6 +25,8 @@ class WorkerSpec:
         control_fd: Socket to the node for control messages.
         slots_fd: Shared memory in which the worker records its running tasks for the node.
         log: Format of task output in the node's log, or `None` to omit it.
+        handler: The one handler that this worker is for, or "" if it runs any.
+        cores: Its share of the machine.
     """
 
     number: int
@@ -35,17 +37,25 @@ class WorkerSpec:
     control_fd: int
     slots_fd: int
     log: LogForm | None = None
+    handler: str = ""
+    cores: int = 1
 
 
-def fork_request(number: int, form: Form, slots: int, source: Source, log: LogForm | None) -> list[object]:
+def fork_request(
+    number: int, form: Form, slots: int, source: Source, log: LogForm | None, handler: str, cores: int
+) -> list[object]:
     """Build a request for the fork server. The caller sends the three descriptors with it."""
-    return ["fork", number, form.value, slots, source.to_fields(), log and log.value]
+    return ["fork", number, form.value, slots, source.to_fields(), log and log.value, handler, cores]
 
 
 def read_request(request: object, fds: list[int]) -> WorkerSpec:
     """Parse a fork request. Raises `FrameError` if it is invalid."""
     match request, fds:
-        case ["fork", int(number), str(form), int(slots), source, log], [data, control, table] if form in list(Form):
+        case ["fork", int(number), str(form), int(slots), source, log, str(handler), int(cores)], [
+            data,
+            control,
+            table,
+        ] if form in list(Form):
             return WorkerSpec(
                 number=number,
                 form=Form(form),
@@ -55,5 +65,7 @@ def read_request(request: object, fds: list[int]) -> WorkerSpec:
                 control_fd=control,
                 slots_fd=table,
                 log=LogForm(str(log)) if log else None,
+                handler=handler,
+                cores=cores,
             )
     raise FrameError(f"the fork server received an unknown request: {request!r} with {len(fds)} file descriptors")

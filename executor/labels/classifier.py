@@ -10,8 +10,8 @@ delays only the handler's own.
 
 CPU or I/O: the CPU time is compared with the time spent blocked. The wall time would mislead, because it includes
 waiting for other threads: next to a busy thread, pure computation may use the CPU for only 30% of its wall time. A
-settled choice changes after three consecutive 30 s windows contradict it. Coroutines are an exception: they count as
-I/O-bound unless they block their event loop.
+settled choice changes after three consecutive 30 s windows contradict it. Until it is settled, it follows long runs,
+including unfinished ones. Coroutines are an exception: they count as I/O-bound unless they block their event loop.
 """
 
 from __future__ import annotations
@@ -29,9 +29,10 @@ EARLY_SETTLE_TOTAL_S = 10.0  # waiting for 50 long runs could take an hour
 EARLY_SETTLE_RUNS = 100  # not every run of a very short handler is measured
 
 CPU_SHARE_MAX = 0.5  # an I/O-bound run has a smaller share of CPU time than this
-HEAVY_CPU_S = 0.020  # a run with this much CPU time delays others, so the stricter share below applies to it
+HEAVY_CPU_S = 0.020  # a thread that computes for this long delays the others, so the stricter share below applies
 HEAVY_CPU_SHARE_MAX = 0.05
 BLOCKED_MIN_S = 0.001  # with less blocked time, additional threads would only compete for one core
+WATCH_WEIGHT = 0.25  # of the latest reading in the moving average of the CPU use of unfinished runs
 
 OVERRUNS = 3  # this many overruns within `OVERRUN_SPAN_RUNS` runs make a handler long
 OVERRUN_SPAN_RUNS = 100
@@ -58,13 +59,6 @@ SLOW_STEP_SPAN_RUNS = 100
 QUICK_RUNS = 300
 
 
-def resource_of(cpu_s: float, blocked_s: float) -> Resource:
-    """Classify a handler as CPU-bound or I/O-bound from its mean CPU time and blocked time."""
-    share = CPU_SHARE_MAX if cpu_s < HEAVY_CPU_S else HEAVY_CPU_SHARE_MAX
-    is_io_bound = blocked_s >= BLOCKED_MIN_S and cpu_s < share * (cpu_s + blocked_s)
-    return Resource.IO if is_io_bound else Resource.CPU
-
-
 class Classifier:
     """Derives the label of one handler's tasks, or of one named subset (kind) of them, from their runs.
 
@@ -76,13 +70,13 @@ class Classifier:
         why: The reason for the latest decision, which is shown to operators.
     """
 
-    def __init__(self, *, is_async: bool, now: float) -> None:
+    def __init__(self, *, is_async: bool, has_threads: bool, now: float) -> None:
         self.statistics = Statistics()
         self.resource = Resource.IO if is_async else Resource.CPU
         self.is_resource_settled = False
         self.is_long = False
         self.is_settled = False
-        self._is_async = is_async
+        self._is_async, self._has_threads = is_async, has_threads
         self.overran_recently = False
         self.blocks_loop = False
         self.why = "nothing measured yet"
@@ -91,6 +85,7 @@ class Classifier:
         self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)  # the same for runs that blocked the loop
         self._quick_runs = 0
         self._quick_runs_wanted = QUICK_RUNS
+        self._watched_cores: float | None = None
         self._overran_at_s = 0.0
         self._overrun_count = 0
         self._calm_since_s: float | None = None  # since when a long handler has looked short
@@ -116,6 +111,7 @@ class Classifier:
             if sample.step_s > SLOW_STEP_S:
                 slow_steps += 1
         self._run_number += len(samples)
+        before = self._classification()
         if self.blocks_loop:
             self._count_quick_runs(samples)
         elif slow_steps:
@@ -123,7 +119,8 @@ class Classifier:
         if possible_overruns:
             self._record_overruns(samples, 2 * cutoff_s, now)
         self.statistics.add(samples, runs, now)
-        return self._classify(cutoff_s, long_runs=bool(possible_overruns))
+        self._classify(cutoff_s, long_runs=bool(possible_overruns))
+        return before != self._classification()
 
     def overran(self, running_s: float, now: float, cutoff_s: float) -> bool:
         """Record that an unfinished run has exceeded twice the cutoff."""
@@ -131,6 +128,31 @@ class Classifier:
         self._run_number += 1
         self._note_overrun(self._run_number, now)
         return self._classify(cutoff_s, long_runs=True)
+
+    def watched(self, busy_cores: float) -> None:
+        """Guess between CPU and I/O from the cores that an unfinished run needs, until finished runs can tell."""
+        statistics = self.statistics
+        if self.is_resource_settled or self._is_async or statistics.samples >= PROVISIONAL_OVERRUNS:
+            return
+        before = busy_cores if self._watched_cores is None else self._watched_cores
+        cores = self._watched_cores = before + WATCH_WEIGHT * (min(busy_cores, 1.0) - before)
+        has_computed = statistics.samples and self._resource_of(statistics.cpu_s, statistics.blocked_s) is Resource.CPU
+        # It takes idle runs to become I/O-bound, and busy ones to change back, so that the guess does not flap.
+        is_waiting = cores < (CPU_SHARE_MAX if self.resource is Resource.IO else HEAVY_CPU_SHARE_MAX)
+        resource = Resource.IO if is_waiting and not has_computed else Resource.CPU
+        if resource is not self.resource:
+            self.resource, self.why = resource, f"provisional: running tasks use {cores:.0%} of a core"
+
+    def _resource_of(self, cpu_s: float, blocked_s: float) -> Resource:
+        """Classify the handler from its mean CPU time and blocked time."""
+        share = HEAVY_CPU_SHARE_MAX if self._has_threads and cpu_s >= HEAVY_CPU_S else CPU_SHARE_MAX
+        is_io_bound = blocked_s >= BLOCKED_MIN_S and cpu_s < share * (cpu_s + blocked_s)
+        return Resource.IO if is_io_bound else Resource.CPU
+
+    def leave_loop(self, why: str) -> None:
+        """Move a coroutine out of the event loop."""
+        self.blocks_loop = self.is_resource_settled = True
+        self.resource, self.why = Resource.CPU, f"moved out of the event loop: {why}"
 
     def tick(self, now: float, cutoff_s: float) -> bool:
         """Apply the time-based rules. Call this about once per second."""
@@ -177,14 +199,15 @@ class Classifier:
             statistics.samples >= EARLY_SETTLE_SAMPLES
             and (statistics.wall_total_s >= EARLY_SETTLE_TOTAL_S or statistics.runs >= EARLY_SETTLE_RUNS)
         )
-        if has_enough_samples and not self.is_resource_settled:
-            self.is_resource_settled = True
-            if not self._is_async:
-                self.resource = resource_of(statistics.cpu_s, statistics.blocked_s)
-                self.why = f"{self.resource}: {self._describe_costs()}"
+        # A few long runs say enough for a guess. More could take minutes, if the handler must share the CPU workers.
+        can_guess = self.is_long and statistics.samples >= PROVISIONAL_OVERRUNS
+        if (has_enough_samples or can_guess) and not self.is_resource_settled:
+            self.is_resource_settled = has_enough_samples
+            resource = self._resource_of(statistics.cpu_s, statistics.blocked_s)
+            if not self._is_async and (has_enough_samples or resource is not self.resource):
+                self.resource, self.why = resource, f"{resource}: {self._describe_costs()}"
         if self._is_async:
             self.resource = Resource.CPU if self.blocks_loop else Resource.IO
-            self.is_resource_settled = self.is_resource_settled or self.blocks_loop
         if not self.is_settled:
             self._classify_provisional(cutoff_s, has_enough_samples)
         elif long_runs and not self.is_long:
@@ -264,7 +287,7 @@ class Classifier:
             return  # the window stays open until it has enough samples
         cpu_s = (statistics.cpu_total_s - cpu_before_s) / count
         blocked_s = (statistics.blocked_total_s - blocked_before_s) / count
-        observed = resource_of(cpu_s, blocked_s)
+        observed = self._resource_of(cpu_s, blocked_s)
         # A sample is *exact* if no other task in its process affected it. Trust a result of I/O-bound only if at least
         # half of the window's samples are exact.
         if observed is Resource.IO and (statistics.exact_samples - exact_before) * 2 < count:
@@ -303,8 +326,7 @@ class Classifier:
             if sample.step_s > SLOW_STEP_S:
                 self._slow_steps.append(self._run_number - len(samples) + index + 1)
         if len(self._slow_steps) == SLOW_STEPS and self._run_number - self._slow_steps[0] < SLOW_STEP_SPAN_RUNS:
-            self.blocks_loop = True
-            self.why = f"moved out of the event loop: it blocked the loop twice for more than {SLOW_STEP_S * 1000:g} ms"
+            self.leave_loop(f"it blocked the loop twice for more than {SLOW_STEP_S * 1000:g} ms")
 
     def _count_quick_runs(self, samples: Sequence[Sample]) -> None:
         """Move a coroutine back into the event loop after enough consecutive runs that would not have blocked it.

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.classifier import Classifier
 from quorate.executor.task import Form, Lane
 
@@ -76,7 +77,7 @@ class LabelRows:
         return (handler, kind if (handler, kind) in self._rows else "")
 
     def get_or_create(
-        self, handler: str, kind: str, *, is_async: bool, reported: tuple[Lane, Form], now: float
+        self, handler: str, kind: str, *, declared: Handler, reported: tuple[Lane, Form], now: float
     ) -> LabelRow:
         """Return the kind's own row, creating it if there is room. Otherwise return the shared row."""
         if kind and (handler, kind) not in self._rows and not self._make_room(handler, now):
@@ -84,7 +85,8 @@ class LabelRows:
         known = self._rows.get((handler, kind))
         if known is not None:
             return known
-        row = LabelRow(classifier=Classifier(is_async=is_async, now=now), reported=reported, observed_s=now)
+        classifier = Classifier(is_async=declared.is_async, has_threads=declared.threads, now=now)
+        row = LabelRow(classifier=classifier, reported=reported, observed_s=now)
         self._rows[handler, kind] = row
         self._kind_counts[handler] = self._kind_counts.get(handler, 0) + bool(kind)
         return row

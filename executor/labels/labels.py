@@ -185,6 +185,18 @@ class Labels:
         row.estimate_s = classifier.statistics.estimate_s
         return self._changes([self._rows.key(handler, kind)], now) if changed else []
 
+    def watched(self, handler: str, kind: str, busy_cores: float, now: float) -> list[Label]:
+        """Record how many cores an unfinished run has just needed."""
+        row = self._rows.own(handler, kind) or self._new_or_shared_row(handler, kind, now)
+        row.classifier.watched(busy_cores)
+        return self._changes([self._rows.key(handler, kind)], now)
+
+    def blocked_loop(self, handler: str, kind: str, now: float) -> list[Label]:
+        """Record that an unfinished run has blocked its event loop for seconds."""
+        row = self._rows.own(handler, kind) or self._new_or_shared_row(handler, kind, now)
+        row.classifier.leave_loop("it blocked the loop for seconds")
+        return self._changes([self._rows.key(handler, kind)], now)
+
     def tick(self, now: float) -> list[Label]:
         """Apply time-based rules every second and adjust the cutoffs every 30 s. Extra calls have no effect."""
         if self._ticked_s is None or self._cutoff_ticked_s is None:
@@ -243,10 +255,9 @@ class Labels:
 
     def _new_or_shared_row(self, handler: str, kind: str, now: float) -> LabelRow:
         """Return a row for a kind that has none of its own: a new row if there is room, or else the shared one."""
-        declared = self._handlers.get(handler)
-        is_async = declared is not None and declared.is_async
+        declared = self._handlers.get(handler) or Handler(name=handler)
         reported = (self.lane(handler, kind), self.form(handler, kind))
-        return self._rows.get_or_create(handler, kind, is_async=is_async, reported=reported, now=now)
+        return self._rows.get_or_create(handler, kind, declared=declared, reported=reported, now=now)
 
     # Labels.
 

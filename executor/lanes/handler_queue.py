@@ -13,12 +13,16 @@ queue may hold tasks back until there are enough to fill one. This wait is calle
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from operator import itemgetter
 
+from quorate.executor.capacity.limiter import Limiter
+from quorate.executor.capacity.program_costs import ProgramCosts
 from quorate.executor.handlers.batch import Batch, size_after
+from quorate.executor.stats import Bottleneck
 from quorate.executor.task import Form, Lane, Level, Task
 
 BATCH_BYTES_MAX = 1_000_000  # argument bytes per batch; keeps frames and worker buffers small
@@ -57,11 +61,15 @@ class HandlerQueue:
         key_version: Version of its current entry in the heap that orders the lane's queues, or 0 if it has none.
         running: Number of its tasks that have been sent to workers and have not ended. Tasks in `Form.PROCESS` workers
             are not counted.
-        limit: The adaptive concurrency limit for `running`.
+        limiter: Adapts the limit on `running` to the service that the tasks call.
         batches: Number of its batches in workers of any form.
+        program_costs: What the programs of its tasks need, if they have started any.
+        programs_max: The resulting limit on `batches`, for which `programs_bottleneck` is the reason.
         last_used_at_s: When it was last used. A queue that stays empty and unused is removed.
         batching: The size and wait time of a batch handler's calls, or `None` for other handlers.
+        gather_gap_s: A batch that is not full starts when no task has arrived for this long, even before its wait time.
         is_gathering: Its tasks are waiting for their batch to fill. `gather` updates this flag.
+        gathered_bytes: The size of a batch handler's queued arguments, while they are fewer than a full batch.
         skips_gathering: The next batch starts without gathering. `Backlog.trim` sets this when it removes surplus tasks
             from the queue, so that the wait does not start over.
     """
@@ -78,15 +86,27 @@ class HandlerQueue:
     key_version: int = 0
     running: int = 0
     batches: int = 0
-    limit: int = UNLIMITED
+    limiter: Limiter = field(default_factory=Limiter)
+    program_costs: ProgramCosts | None = None
+    programs_max: int = UNLIMITED
+    programs_bottleneck: Bottleneck = Bottleneck.MEMORY
     last_used_at_s: float = 0.0
     batching: Batch | None = None
+    gather_gap_s: float = math.inf
     is_gathering: bool = False
+    gathered_bytes: int = 0
     skips_gathering: bool = False
+
+    @property
+    def limit(self) -> int:
+        """The adaptive limit on `running`."""
+        return self.limiter.limit or UNLIMITED
 
     def add(self, tasks: list[Task], level: int, now: float) -> None:
         chunks = self.levels[level]
         self.queued += len(tasks)
+        if self.batching is not None:
+            self.gathered_bytes += _argument_bytes(tasks)
         if chunks:
             last = chunks[-1]
             if now - last.queued_at_s < SAME_MOMENT_S and len(last.tasks) < CHUNK_TASKS_MAX:
@@ -102,6 +122,12 @@ class HandlerQueue:
         while index < len(chunks) and chunks[index].queued_at_s < queued_at_s:
             index += 1
         chunks.insert(index, Chunk(tasks, queued_at_s))
+        self._recount_gathered()
+
+    def _recount_gathered(self) -> None:
+        if self.batching is not None and self.queued < self.batching.size:
+            chunks = (chunk for level in self.levels for chunk in level)
+            self.gathered_bytes = sum(_argument_bytes(chunk.tasks[chunk.next_index :]) for chunk in chunks)
 
     def head(self, now: float, age_s: float) -> tuple[int, float, int]:
         """Return `(aged level, queued at, original level)` for the next task. The queue must not be empty."""
@@ -129,7 +155,11 @@ class HandlerQueue:
         """The time at which a batch that is not full starts anyway, or 0 if there is no reason to wait."""
         if self.batching is None or self.alone or self.skips_gathering or not 0 < self.queued < self.batching.size:
             return 0.0
-        return min(chunks[0].queued_at_s for chunks in self.levels if chunks) + self.batching.wait_s
+        if self.gathered_bytes >= CALL_BYTES_MAX:
+            return 0.0
+        first_s = min(chunks[0].queued_at_s for chunks in self.levels if chunks)
+        last_s = max(chunks[-1].queued_at_s for chunks in self.levels if chunks)
+        return min(first_s + self.batching.wait_s, last_s + self.gather_gap_s)
 
     def gather(self, now: float) -> None:
         """Set `is_gathering` to whether the tasks must still wait for their batch to fill."""
@@ -149,7 +179,7 @@ class HandlerQueue:
         while len(batch) < tasks_max and chunks:
             batch += self._take_from_first_chunk(chunks, tasks_max - len(batch))
         self.queued -= len(batch)
-        if len(batch) > 1 and sum(map(len, map(_ARGUMENTS, batch))) > BATCH_BYTES_MAX:
+        if len(batch) > 1 and _argument_bytes(batch) > BATCH_BYTES_MAX:
             kept_count = _count_within(batch, BATCH_BYTES_MAX)
             self.put_back(batch[kept_count:], level, queued_at_s)
             batch = batch[:kept_count]
@@ -158,9 +188,9 @@ class HandlerQueue:
     def _take_call(self, batching: Batch, level: int) -> list[Task]:
         """Take the tasks for one call of a batch handler: first from `level`, and then from the other levels."""
         first = self.levels[level][0]
-        # A task with lost attempts may be what broke its earlier batches, so `size_after` limits it to a smaller one:
+        # A task with setbacks may be what broke its earlier batches, so `size_after` limits it to a smaller one:
         # for example 100 tasks at first, then 10, then 1. Start with the size that the first task allows.
-        size = size_after(batching, lost_attempts(first.tasks[first.next_index]))
+        size = size_after(batching, setbacks(first.tasks[first.next_index]))
         tasks: list[Task] = []
         for chunks in (self.levels[level], *self.levels):
             while len(tasks) < size and chunks:
@@ -170,12 +200,13 @@ class HandlerQueue:
         if self.alone:
             # End the batch before the first task that needs an even smaller one.
             kept_count = next(
-                (index for index in range(kept_count) if size_after(batching, lost_attempts(tasks[index])) < size),
+                (index for index in range(kept_count) if size_after(batching, setbacks(tasks[index])) < size),
                 kept_count,
             )
         if kept_count < len(tasks):
             self.put_back(tasks[kept_count:], level, first.queued_at_s)
         self.skips_gathering = False
+        self._recount_gathered()
         return tasks[:kept_count]
 
     @staticmethod
@@ -203,6 +234,7 @@ class HandlerQueue:
                     if not kept:
                         chunks.remove(chunk)
         self.queued -= len(found)
+        self._recount_gathered()
         return found
 
     def clear(self) -> list[tuple[float, Task]]:
@@ -215,17 +247,17 @@ class HandlerQueue:
         ]
         for chunks in self.levels:
             chunks.clear()
-        self.queued = 0
+        self.queued = self.gathered_bytes = 0
         return found
 
 
-def lost_attempts(task: Task) -> int:
-    """Return how many of the task's earlier attempts ended without an outcome for this particular task.
+def setbacks(task: Task) -> int:
+    """Return how often the task's worker has died or its whole batch has failed."""
+    return task.attempt - 1 - task.answered if task.setbacks is None else task.setbacks
 
-    An attempt is lost when its process crashes, for example, or when the call of a batch handler fails as a whole.
-    """
-    # `answered` is the number of earlier attempts that reported a failure.
-    return task.attempt - 1 - task.answered
+
+def _argument_bytes(tasks: list[Task]) -> int:
+    return sum(map(len, map(_ARGUMENTS, tasks)))
 
 
 def _count_within(batch: list[Task], bytes_max: int) -> int:

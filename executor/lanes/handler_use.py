@@ -9,6 +9,8 @@ How a batch counts against the concurrency limit depends on the type of worker, 
 - The other forms are for I/O-bound tasks, and each task counts. These tasks must also stay within their queue's
   adaptive limit (`queue.limit`), which protects remote services.
 
+In every form, a queue whose tasks start programs also has a limit on its batches (`queue.programs_max`).
+
 The rate limit is a token bucket that holds a tenth of a second's tokens, but at least one. Each call of the handler
 takes one token. That is normally one call per task, but if `queue.batching` is set, one call takes the whole batch.
 """
@@ -18,6 +20,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue
+from quorate.executor.stats import AdaptiveLimit, Bottleneck
 from quorate.executor.task import Form
 
 BURST_S = 0.1
@@ -57,9 +60,19 @@ class HandlerUse:
         #   run at a time, so that they cannot occupy all workers.
         if queue.batching is not None and (queue.is_gathering or (queue.alone and queue.batches)):
             return 0
-        if queue.form is Form.PROCESS:
-            return self.limit - self.running
-        return min(self.limit - self.running, queue.limit - queue.running)
+        free = min(self.limit - self.running, queue.programs_max - queue.batches)
+        return free if queue.form is Form.PROCESS else min(free, queue.limit - queue.running)
+
+    @property
+    def adaptive_limit(self) -> AdaptiveLimit | None:
+        """The sum of the executor's own limits that currently hold back its queues, or `None` if none does."""
+        holding = []
+        for queue in self.queues:
+            if queue.programs_max <= queue.limit and 2 * queue.batches > queue.programs_max:
+                holding.append(AdaptiveLimit(queue.programs_max, queue.programs_bottleneck))
+            elif 2 * queue.running > queue.limit:
+                holding.append(AdaptiveLimit(queue.limit, Bottleneck.SERVICE))
+        return AdaptiveLimit(sum(each.tasks for each in holding), max(holding).bottleneck) if holding else None
 
     @property
     def is_refilling(self) -> bool:

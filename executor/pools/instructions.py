@@ -18,12 +18,16 @@ class Start:
     """Start a runner that loads the handler code `source`.
 
     It runs up to `slots` tasks concurrently, and `form` says how: in its main thread, in threads or in an event loop.
+    If it is one of a handler's own workers, `handler` names that handler. `cores` is its share of the
+    machine, for the thread pools of numerical libraries.
     """
 
     runner: int
     source: Source
     form: Form
     slots: int
+    handler: str = ""
+    cores: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,9 +59,10 @@ class Kill:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drain:
-    """Let the runner finish its tasks and exit. It receives no further tasks."""
+    """Let the runner finish its tasks and exit. It receives no further tasks. A `warning` goes to the node's log."""
 
     runner: int
+    warning: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,7 +29,7 @@ from quorate.executor.task import Form, Lane
 SPARES_MIN = 4
 LENT_MAX = 64  # the most slots that `Pool.lend` lends out, because each can cost a process
 SLOTS_PER_PROBE = 10  # the reserve may run one unknown task (a probe) for every ten slots of the pool
-MEMORY_SHARE_TO_GROW = 0.6  # above this fraction of the memory limit, no I/O processes are added
+MEMORY_SHARE_TO_GROW = 0.6  # no I/O process is added while the workers themselves use more of the memory limit
 BATCHES_PER_SLOT_MAX = 2  # a brief batch, which takes only milliseconds, may have another queued behind it
 
 
@@ -50,6 +50,7 @@ class Pool:
     """A pool of runners. `busy`, `running_long` and `running_unknown` count occupied slots, not tasks.
 
     Attributes:
+        handler: The only handler that uses this pool, which then has a fixed size and no reserve. Otherwise "".
         is_wanted: The pool is needed, so it keeps at least one runner. Otherwise it starts none.
         is_used: The pool runs at its full size rather than with one runner. It is set while there are recent tasks.
         is_warm: While `is_wanted` is set, `is_used` stays set even without tasks.
@@ -61,7 +62,9 @@ class Pool:
         processes: The base number of runners. A `Form.PROCESS` pool is sized by `slots` instead.
         outside: By lane, the tasks that are waiting for this pool but have not been passed to the executor yet.
         arrivals: The rates at which short and long work arrives, from which the reserve is computed.
-        failed_starts: Number of runners that exited early since one last became ready. It determines the backoff.
+        cores_per_runner: How many threads a numerical library should start in each new runner.
+        failed_starts: Number of consecutive attempts after which a runner exited early. It determines the backoff.
+        last_finished_s: When a task last ended in one of its runners.
         start_at_s: The time before which no runner is started, because of that backoff.
         replace_niced_at_s: The time before which no further reniced runner (see `pick_runner`) is replaced.
         surplus_since_s: Since when the pool has had more runners than it needs, or `None`.
@@ -79,6 +82,7 @@ class Pool:
     ) -> None:
         self.form = form
         self.source = source
+        self.handler = ""
         self.slots_per_runner = slots_per_runner
         self.processes = 1
         self.slots = slots_per_runner
@@ -103,10 +107,21 @@ class Pool:
         self.lent = 0
         self.arrivals = Arrivals()
         self.outside: dict[Lane, OutsideBacklog] = {}
+        self.cores_per_runner = 1
         self.failed_starts = 0
+        self.last_finished_s = float("-inf")
         self.start_at_s = 0.0
         self.replace_niced_at_s = 0.0
         self.surplus_since_s: float | None = None
+
+    @property
+    def key(self) -> PoolKey:
+        return self.source, (self.handler,) if self.handler else self.form
+
+    @property
+    def shares_cores(self) -> bool:
+        """Whether its long tasks count against the node's number of workers."""
+        return self.form is Form.PROCESS and not self.handler
 
     def inherit(self, previous: Pool) -> None:
         """Copy the size and state of the pool that this one replaces in a new version of the source."""
@@ -126,7 +141,7 @@ class Pool:
     @property
     def may_add_processes(self) -> bool:
         """Whether there is enough memory for more processes."""
-        return self._pressure.memory_share < MEMORY_SHARE_TO_GROW
+        return self._pressure.base_bytes < MEMORY_SHARE_TO_GROW * self._pressure.memory.limit_bytes
 
     @property
     def free(self) -> int:
@@ -137,7 +152,7 @@ class Pool:
     def long_slots(self) -> int:
         """The maximum number of long tasks that may run concurrently."""
         # While the machine is short of CPU, `Pressure` closes some slots to long tasks.
-        closed_long_slots = self._pressure.closed_long_slots if self.form is Form.PROCESS else 0
+        closed_long_slots = self._pressure.closed_long_slots if self.shares_cores else 0
         return max(1, self.slots - self.reserve - closed_long_slots)
 
     def may_start_long(self) -> bool:
@@ -262,4 +277,5 @@ class Pool:
         assert self.running_unknown == sum(batch.is_unknown for batch in working), "running_unknown"
 
 
-Pools = dict[tuple[Source, Form], Pool]
+PoolKey = tuple[Source, Form | tuple[str]]  # a handler's own pool has `(name,)` in place of the form
+Pools = dict[PoolKey, Pool]

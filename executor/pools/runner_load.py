@@ -20,6 +20,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from quorate.executor.capacity.program_costs import ProgramsUse
 from quorate.executor.capacity.snapshot import SLOT
 from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.task import Form, Lane, Task
@@ -61,6 +62,7 @@ class Batch:
         form: The type of runner (process, threads or event loop) that the queue used when the batch was sent.
         lane: The class of the tasks (short or long, CPU-bound or I/O-bound) when the batch was sent.
         is_call: The tasks are passed to a batch handler in a single call.
+        position: What the queue's limiter needs to recognize the first tasks that it has seen.
     """
 
     first: int
@@ -82,11 +84,13 @@ class Batch:
     form: Form = field(init=False)
     lane: Lane = field(init=False)
     is_call: bool = field(init=False)
+    position: int = field(init=False)
 
     def __post_init__(self) -> None:
         self.started_at_s, self.left = self.sent_s, len(self.tasks)
         self.form, self.lane = self.queue.form, self.queue.lane
         self.is_call = self.queue.batching is not None
+        self.position = self.queue.limiter.position
 
     def forget(self) -> None:
         """Mark all tasks as ended, for use after an internal error."""
@@ -108,8 +112,12 @@ class RunnerLoad:
         slow_batches: Number of its batches that are not brief.
         last_ended: The batch that ended last. If the runner then dies unexpectedly, fair scheduling penalizes that
             batch's handler.
-        rss_start_bytes: Resident memory at its first heartbeat, from which growth is measured.
-        done: Number of finished tasks for each handler that sets `recycle_after`.
+        rss_start_bytes: The resident memory from which growth is measured, or 0 until the next heartbeat sets it.
+        done: Number of finished tasks for each handler.
+        busy_cores: How many cores it needed before its last heartbeat, or `None` until it has sent one.
+        programs: The queue and the use of each task that had programs at its last heartbeat.
+        failed_starts_before: The pool's `failed_starts` when it was started.
+        blocked_since_s: When it first reported that its event loop is blocked, or `None` if the loop is running.
     """
 
     number: int
@@ -125,6 +133,10 @@ class RunnerLoad:
     rss_bytes: int = 0
     rss_start_bytes: int = 0
     done: dict[str, int] = field(default_factory=dict)
+    busy_cores: float | None = None
+    programs: Sequence[tuple[HandlerQueue, ProgramsUse]] = ()
+    failed_starts_before: int = 0
+    blocked_since_s: float | None = None
 
     @property
     def is_alive(self) -> bool:

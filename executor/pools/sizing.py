@@ -10,8 +10,9 @@ Such tasks are mostly blocked, so the right concurrency depends on the workload 
 While tasks wait for slots, the width grows by the first of these rules that applies:
 
 1. It rises to the result of Goetz's formula, 0.75 x (1 + blocked time / CPU time) per core. Because of the GIL, one
-   process counts as one core.
-2. It grows by a tenth if the wait is significant and the CPU is not saturated.
+   process counts as one core. Until enough tasks have finished for that, it doubles as long as the CPU use of the
+   running tasks allows.
+2. It grows by a tenth if the wait is significant and the CPU is not saturated, by this pool or by anything else.
 3. It grows by one if no task could start for half a second, unless threads already wait too long for the GIL.
 
 Once more than half of the slots have been idle for 30 s, the width shrinks every 5 s.
@@ -44,6 +45,7 @@ GIL_WAIT_S_MAX = 0.005  # if threads wait longer than this for the GIL, adding m
 IDLE_S = 30.0  # how long more than half of the slots must be idle before the pool shrinks
 SHRINK_EVERY_S = 5.0
 CPU_USE_HIGH = 0.9  # a process that uses this much of a core has saturated it
+RUN_QUEUE_SHARE_MAX = 0.25  # the cores are saturated too if tasks wait for one for this share of their blocked time
 CPU_USE_LOW = 0.3  # below this, a process is removed
 CPU_USE_SUSTAINED_S = 30.0  # how long CPU use must stay high or low before the number of processes changes
 # If the node has a backlog, a pool counts as full at this utilization, because some slots are always between tasks.
@@ -63,10 +65,11 @@ class Sizing:
         )
         self._is_process_pool = pool.form is Form.IO_PROCESS  # each slot is a process
         self.gil_wait_s = 0.0  # according to the latest heartbeat of a worker process
-        # Decaying sums over recent runs: their number, CPU time and blocked time.
+        # Decaying sums over recent runs: their number, CPU time, blocked time and wait for a core.
         self._tasks = 0.0
         self._cpu_s = 0.0
         self._blocked_s = 0.0
+        self._run_queue_s = 0.0
         self._cpu_tick_s = 0.0  # CPU time since the last tick
         self._cpu_use = 0.0  # CPU use per available core, averaged over about 5 s
         self._ticked_s: float | None = None  # time of the last tick
@@ -83,6 +86,7 @@ class Sizing:
         self._cpu_s += cpu_s
         self._cpu_tick_s += cpu_s
         self._blocked_s += runs_per_sample * sum(sample.blocked_s for sample in samples)
+        self._run_queue_s += runs_per_sample * sum(sample.run_queue_s for sample in samples)
 
     @property
     def width_max(self) -> int:
@@ -124,6 +128,7 @@ class Sizing:
         self._tasks *= DECAY_PER_TICK
         self._cpu_s *= DECAY_PER_TICK
         self._blocked_s *= DECAY_PER_TICK
+        self._run_queue_s *= DECAY_PER_TICK
         return changes
 
     def bound(self) -> None:
@@ -210,13 +215,17 @@ class Sizing:
                     goetz_width, f"tasks are queued, and runs spend {ratio:.1f} times as long blocked as computing"
                 )
             ]
+        if goetz_width is None and (use := self._running_cpu_use) is not None and 2 * use < GOETZ_UTILIZATION:
+            why = f"tasks are queued, and the running ones use {use:.0%} per core"
+            return [self._set_width(min(self.width_max, 2 * width), why)]
         queue = pool.lanes[lane]
         mean_s = (self._cpu_s + self._blocked_s) / max(self._tasks, 1.0)
         # The time that the pool would need to clear the node's backlog.
         backlog_s = pool.outside[lane].work_s / pool.slots if lane in pool.outside else 0.0
         since_last_start_s = now - queue.last_taken_at_s
         wait_s = max(queue.median_wait_s, since_last_start_s, backlog_s)
-        if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and self._cpu_use < CPU_USE_HIGH:
+        is_saturated = self._cpu_use >= CPU_USE_HIGH or self._run_queue_s > RUN_QUEUE_SHARE_MAX * self._blocked_s
+        if wait_s > max(0.1 * mean_s, WAIT_S_MIN) and not is_saturated:
             why = (
                 f"{lane} tasks wait {wait_s * 1000:.0f} ms, all {self._unit} are busy, and CPU use is "
                 f"{self._cpu_use:.0%} per core"
@@ -225,6 +234,16 @@ class Sizing:
         if since_last_start_s > STARVED_S and self.gil_wait_s < GIL_WAIT_S_MAX:
             return [self._set_width(width + 1, f"no {lane} task could start for {since_last_start_s:.1f} s")]
         return []
+
+    @property
+    def _running_cpu_use(self) -> float | None:
+        """The CPU use per core according to the heartbeats, or `None` unless half of the processes have sent one."""
+        pool = self._pool
+        readings = [runner.busy_cores for runner in pool.ready() if runner.batches and runner.busy_cores is not None]
+        if 2 * len(readings) < pool.processes:
+            return None
+        per_process = sum(readings) / len(readings)
+        return per_process * pool.processes / self._cores if self._is_process_pool else per_process
 
     @property
     def _unit(self) -> str:

@@ -14,6 +14,7 @@ priority, so `shed` drains reniced runners first, and `staff` replaces them when
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 
 from quorate.executor.decision_log import DecisionLog
@@ -38,25 +39,34 @@ class Staffing:
     def __init__(self, next_number: Callable[[], int], log: DecisionLog, out: list[Instruction]) -> None:
         self._next_number, self._log, self._out = next_number, log, out
 
-    def staff(self, pool: Pool, now: float) -> None:
-        """Start the pool's missing runners, unless it is unneeded, being removed, backing off or remote."""
+    def staff(self, pool: Pool, now: float, at_most: int = sys.maxsize) -> None:
+        """Start `at_most` of the pool's missing runners, unless it is unneeded, being removed, backing off or remote."""
         if not pool.is_wanted or pool.is_leaving or now < pool.start_at_s or pool.source.is_remote:
             return
         alive = pool.alive()
-        missing = self._target_size(pool) - len(alive)
+        missing = min(self._target_size(pool) - len(alive), at_most)
         if pool.failed_starts:  # after a failed start, add only one runner per attempt
             missing = min(missing, 1)
+        elif missing <= 0 and pool.form.is_single and not pool.handler and self._replace_niced(pool, alive, now):
+            missing = 1
         elif pool.form is Form.IO_PROCESS:
             starting = sum(runner.state is RunnerState.STARTING for runner in alive)
             missing = min(missing, CONCURRENT_STARTS_MAX - starting)
-        elif missing <= 0 and pool.form is Form.PROCESS and self._replace_niced(pool, alive, now):
-            missing = 1
         for _ in range(missing):
             number = self._next_number()
             runner = RunnerLoad(number, pool.form, slots=pool.slots_per_runner, started_s=now)
+            runner.failed_starts_before = pool.failed_starts
             pool.runners[number] = runner
-            start = Start(runner=number, source=pool.source, form=pool.form, slots=pool.slots_per_runner)
-            self._out.append(start)
+            self._out.append(
+                Start(
+                    runner=number,
+                    source=pool.source,
+                    form=pool.form,
+                    slots=pool.slots_per_runner,
+                    handler=pool.handler,
+                    cores=pool.cores_per_runner,
+                )
+            )
 
     def _replace_niced(self, pool: Pool, alive: list[RunnerLoad], now: float) -> bool:
         """Drain an idle reniced runner if too few have normal priority, and return whether one was drained.
@@ -65,8 +75,8 @@ class Staffing:
         """
         idle_reniced = [runner for runner in _idle(alive) if runner.is_reniced]
         normal_priority = sum(not runner.is_reniced for runner in alive)
-        # The pool keeps `reserve` runners for short tasks, plus one that is ready for the next task.
-        has_enough = normal_priority > pool.reserve
+        # The pool keeps `reserve` runners for short tasks. One that shares the cores also has a runner in readiness.
+        has_enough = normal_priority >= pool.reserve + pool.shares_cores
         if has_enough or not idle_reniced or now < pool.replace_niced_at_s:
             return False
         pool.replace_niced_at_s = now + REPLACE_NICED_EVERY_S
@@ -93,11 +103,11 @@ class Staffing:
             pool.surplus_since_s = now - SURPLUS_S + SHED_EVERY_S
             self.drain(runner, f"the pool has {len(alive)} {pool.form} runners, but needs {target_size}", now)
 
-    def drain(self, runner: RunnerLoad, why: str, now: float) -> None:
+    def drain(self, runner: RunnerLoad, why: str, now: float, *, is_warning: bool = False) -> None:
         if runner.is_alive:
             runner.state = RunnerState.DRAINING
             self._log.note(now, f"runner {runner.number} ({runner.form})", "finish its tasks and exit", why)
-            self._out.append(Drain(runner=runner.number))
+            self._out.append(Drain(runner=runner.number, warning=why if is_warning else ""))
 
     def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool) -> float | None:
         """Remove a runner that has exited.
@@ -109,14 +119,20 @@ class Staffing:
         if not early:
             return None
         initial_s, maximum_s = BACK_OFF_S
-        wait_s: float = min(initial_s * 2 ** min(pool.failed_starts, 10), maximum_s)
-        pool.failed_starts += 1
+        # A ready runner resets the pool's count. If it then crashes, the count is restored, unless tasks have finished.
+        before = runner.failed_starts_before
+        if runner.state is RunnerState.STARTING or pool.last_finished_s >= runner.started_s:
+            before = min(before, pool.failed_starts)
+        pool.failed_starts = max(pool.failed_starts, before + 1)  # runners that were started together count once
+        wait_s: float = min(initial_s * 2 ** min(pool.failed_starts - 1, 10), maximum_s)
         pool.start_at_s = now + wait_s
         return wait_s
 
     @staticmethod
     def _target_size(pool: Pool) -> int:
         """Return the number of runners that the pool should have."""
+        if pool.handler:
+            return pool.processes
         if not pool.is_used:  # no recent tasks
             return 1  # one runner reports which handlers exist, and is ready for the first task
         # A process pool has one runner per slot, the capacity for one task. `spares` and `lent` are temporary slots,

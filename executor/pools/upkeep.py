@@ -3,7 +3,7 @@
 Different tasks need different runners, so each *source* of handler code, such as a plugin, gets four pools, one per
 `Form`. The `PROCESS` pool runs one task per process. The other three are for I/O-bound tasks: `IO_PROCESS` also runs
 one task per process, `THREADS` runs many in threads, and `LOOP` runs many in an event loop. A source of remote workers
-has only one pool.
+has only one pool, and a handler can have a pool of its own (`own_pools.py`).
 
 A runner has one or more *slots*, each of which runs one task or batch at a time. Tasks wait for a slot in their
 handler's queue.
@@ -11,7 +11,7 @@ handler's queue.
 The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
 
 - Updates each pool's *reserve*: the worker slots that long tasks may not use, so that short tasks need not wait.
-- Applies the operator's limits, and adapts the concurrency limit of each queue of I/O-bound tasks.
+- Applies the operator's limits.
 - Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is drained:
   it finishes its tasks and exits.
 
@@ -25,25 +25,25 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 
 from quorate.executor.capacity.demand import BUFFER_S
-from quorate.executor.capacity.limiter import Limiter
 from quorate.executor.capacity.pressure import Pressure
 from quorate.executor.capacity.reserve import reserve
 from quorate.executor.decision_log import DecisionLog
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Source
 from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.handler_queue import HandlerQueue
 from quorate.executor.pools.instructions import Instruction, Kill
+from quorate.executor.pools.own_pools import own_pool, runners_allowed
 from quorate.executor.pools.pool import Pool, Pools
 from quorate.executor.pools.runner_load import RunnerLoad, RunnerState
 from quorate.executor.pools.sizing import Sizing
 from quorate.executor.pools.staffing import Staffing
+from quorate.executor.stats import MemoryUse
 from quorate.executor.task import Form, Limits, Resource, Sample, Status
 
 SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial values
 IO_PROCESSES_INITIAL = 4
 STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
-RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # a runner that grows by more is replaced; `heartbeat` may raise this
+RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # a runner that grows by more is replaced
 ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
@@ -83,8 +83,7 @@ class Upkeep:
         self._staffing = Staffing(next_runner, log, out)
         self._sizings: dict[Pool, Sizing] = {}  # for the pools of I/O-bound tasks
         self._process_pools: list[Pool] = []  # the `Form.PROCESS` pools, which share one limit on long tasks
-        self._limiters: dict[HandlerQueue, Limiter] = {}
-        self._growth_bytes: dict[Source, int] = {}  # memory growth at which a runner is replaced
+        self._own_pools: list[Pool] = []  # of single handlers, including those that are draining
         self._handler_count = -1  # the number of handlers when `activate_needed_pools` last looked
 
     # Events.
@@ -109,7 +108,7 @@ class Upkeep:
                 pool.processes = pool.slots = IO_PROCESSES_INITIAL
             # A new version of a source starts with the size of the old one.
             for previous in [other for other in self.pools.values() if other.source.name == source.name]:
-                if previous.form is form:
+                if previous.form is form and not previous.handler:
                     pool.inherit(previous)
             self.pools[source, form] = pool
             if form is Form.PROCESS:
@@ -123,17 +122,31 @@ class Upkeep:
     def drop(self, source: Source, now: float) -> None:
         """Drain a source's runners. Each of its pools is removed once the pool's last runner has exited."""
         for pool in [pool for pool in self.pools.values() if pool.source == source]:
-            pool.is_leaving = True
-            for runner in pool.runners.values():
-                self._staffing.drain(runner, f"{source} is no longer needed", now)
-            self._remove_if_drained(pool)
+            self._drop_pool(pool, f"{source} is no longer needed", now)
+
+    def update_own_pools(self, now: float) -> None:
+        """Give each handler that has workers of its own a pool for its current version, and drain the other pools."""
+        wanted = {(each.source, (name,)): each for name, each in self._handlers.items() if each.has_own_workers}
+        for pool in [pool for pool in self._own_pools if pool.key not in wanted and not pool.is_leaving]:
+            self._drop_pool(pool, f"{pool.handler!r} has another version", now)
+        for key, handler in wanted.items():
+            if key not in self.pools or self.pools[key].is_leaving:
+                self.pools[key] = own_pool(handler, self._cores)
+                self._own_pools.append(self.pools[key])
+
+    def _drop_pool(self, pool: Pool, why: str, now: float) -> None:
+        pool.is_leaving = True
+        for runner in pool.runners.values():
+            self._staffing.drain(runner, why, now)
+        self._remove_if_drained(pool)
 
     def _remove_if_drained(self, pool: Pool) -> None:
         if pool.is_leaving and not pool.runners:
-            if self.pools.get((pool.source, pool.form)) is pool:  # the source may have been added again
-                del self.pools[pool.source, pool.form]
+            if self.pools.get(pool.key) is pool:  # the source may have been added again
+                del self.pools[pool.key]
+            if pool in self._own_pools:
+                self._own_pools.remove(pool)
             self._sizings.pop(pool, None)
-            self._growth_bytes.pop(pool.source, None)
             if pool in self._process_pools:
                 self._process_pools.remove(pool)
 
@@ -147,37 +160,16 @@ class Upkeep:
             sizing.total_max = limits.loop_tasks_max if pool.form is Form.LOOP else limits.io_threads_max
             sizing.bound()  # shrink the pool if it exceeds the new limit
         for pool in self.pools.values():
-            if not pool.source.is_remote:
+            if not (pool.source.is_remote or pool.handler):
                 pool.reserve = max(1, min(pool.reserve, pool.slots - 1))
+                pool.cores_per_runner = max(1, self._cores // workers)
         self._update_label_slots()
 
-    def measured(
-        self, pool: Pool, queue: HandlerQueue, samples: Sequence[Sample], count: int, timed_out: int, now: float
-    ) -> bool:
-        """Adapt a queue's concurrency limit to its finished runs, and return whether the limit has changed.
-
-        `count` runs have finished, and `samples` has the measurements of some of them. Only the pools for I/O-bound
-        tasks have such limits.
-        """
+    def measured(self, pool: Pool, samples: Sequence[Sample], count: int) -> None:
+        """Record that `count` runs have finished in a pool. `samples` has the measurements of some of them."""
         sizing = self._sizings.get(pool)
-        if sizing is None:
-            return False
-        limiter = self._limiters.get(queue)
-        if limiter is None:
-            limiter = self._limiters[queue] = Limiter()
-        why = None  # the limiter's description of a change, such as "16 -> 32: reason"
-        if samples:
+        if sizing is not None and samples:
             sizing.measured(samples, count)
-            total_wall_s = sum(sample.wall_s for sample in samples) * count / len(samples)
-            concurrency = queue.running + count  # `queue.running` no longer includes these runs
-            why = limiter.add(total_wall_s, count, concurrency, now)
-        if timed_out:
-            why = limiter.timed_out()
-        changed = queue.limit != limiter.limit
-        queue.limit = limiter.limit
-        if why is not None:
-            self._log.note(now, f"limit of {queue.handler}", f"concurrency {why.split(':')[0]}", why)
-        return changed
 
     def heartbeat(
         self, pool: Pool, runner: RunnerLoad, rss_bytes: int, gil_wait_s: float, abandoned: int, now: float
@@ -193,22 +185,20 @@ class Upkeep:
         if sizing is not None:
             sizing.gil_wait_s = gil_wait_s
         grown_bytes = rss_bytes - runner.rss_start_bytes
-        allowed_bytes = self._growth_bytes.get(pool.source, RSS_GROWTH_BYTES_MAX)
-        if grown_bytes > allowed_bytes and runner.is_alive:
-            self._staffing.drain(runner, f"its memory grew by {grown_bytes >> 20} MB", now)
-            # The growth may be a leak, or a model that the first task loaded and that the next runner will load again.
-            # So allow more growth from now on, if there is enough memory.
-            if pool.may_add_processes:
-                self._growth_bytes[pool.source] = 2 * grown_bytes
+        # A handler's first run may load a model, which the next runner would load again. `count_finished` excuses that.
+        if grown_bytes > RSS_GROWTH_BYTES_MAX and all(batch.queue.handler in runner.done for batch in runner.batches):
+            self._staffing.drain(runner, f"its memory grew by {grown_bytes >> 20} MB", now, is_warning=True)
         if abandoned >= ABANDONED_MAX:
             self._staffing.drain(runner, f"{abandoned} of its threads were abandoned and are still running", now)
 
     def count_finished(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
         """Count a runner's finished tasks, and drain it when it reaches the handler's `recycle_after`."""
+        if handler not in runner.done:
+            runner.rss_start_bytes = 0
+        done = runner.done[handler] = runner.done.get(handler, 0) + tasks
         declared = self._handlers.get(handler)
         if declared is None or declared.recycle_after is None:
             return
-        done = runner.done[handler] = runner.done.get(handler, 0) + tasks
         fraction = runner.number * GOLDEN_RATIO % 1  # between 0 and 1, and different for each runner
         jitter_factor = 1 + JITTER * (2 * fraction - 1)  # between 0.9 and 1.1
         if done >= max(1, int(declared.recycle_after * jitter_factor)):
@@ -239,10 +229,13 @@ class Upkeep:
             decision = "replace" if wait_s is None else f"replace in {wait_s:.1f} s"
             self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "the runner exited")
 
-    def update_pressure(self, memory_share: float, cpu_pressure: float, now: float) -> None:
+    def update_pressure(self, memory: MemoryUse, cpu_pressure: float, now: float) -> None:
         """Apply new readings of memory use and CPU pressure, and log the resulting decisions."""
         long_slots = max((pool.long_slots for pool in self._process_pools), default=1)
-        for decision, why in self.pressure.update(memory_share, cpu_pressure, long_slots, now):
+        runners = (runner for pool in self.pools.values() for runner in pool.runners.values())
+        programs_bytes = sum(use.memory_bytes for runner in runners for _, use in runner.programs)
+        self.pressure.record_base(memory.used_bytes - programs_bytes)
+        for decision, why in self.pressure.update(memory, cpu_pressure, long_slots, now):
             self._log.note(now, "node", decision, why)
 
     # Periodic work.
@@ -256,7 +249,7 @@ class Upkeep:
             self._handler_count = len(self._handlers)
             for name, handler in list(self._handlers.items()):
                 pool = self.pools[handler.source, self._labels.form(name, "")]
-                if pool.is_warm:
+                if pool.is_warm and not handler.has_own_workers:
                     pool.is_wanted = True  # keep at least one runner
                     pool.is_used = True  # run at full size
 
@@ -269,7 +262,7 @@ class Upkeep:
         for pool in self.pools.values():
             # `pool.arrivals` measures, over successive time windows, how fast short and long work arrives.
             has_window_ended = pool.arrivals.update_rates(now)
-            if has_window_ended:
+            if has_window_ended and not pool.handler:
                 self._reserve(pool, now)
                 # The next reserve must also allow for tasks that still wait outside the executor, so count them as
                 # arrivals of the new window. Each lane (short or long, CPU or I/O) adds at most `BUFFER_S` per slot.
@@ -290,7 +283,10 @@ class Upkeep:
     def staff(self, now: float) -> None:
         """Start and resize runners to match each pool's slots."""
         for pool in self.pools.values():
-            self._staffing.staff(pool, now)
+            if pool.handler:
+                self._staffing.staff(pool, now, at_most=runners_allowed(pool, self._own_pools))
+            else:
+                self._staffing.staff(pool, now)
             sizing = self._sizings.get(pool)
             if sizing is not None:
                 self._out += sizing.fit()  # the instructions that resize its runners
@@ -299,12 +295,6 @@ class Upkeep:
     def start_s(self) -> float:
         """The earliest time at which a pool may retry a failed runner start, or infinity if no start has failed."""
         return min((pool.start_at_s for pool in self.pools.values() if pool.failed_starts), default=math.inf)
-
-    def forget(self, queues: Sequence[HandlerQueue]) -> None:
-        """Drop the adaptive limiters of all queues except `queues`."""
-        if len(self._limiters) > len(queues):
-            kept = set(queues)
-            self._limiters = {queue: limiter for queue, limiter in self._limiters.items() if queue in kept}
 
     def _reserve(self, pool: Pool, now: float) -> None:
         """Recompute the pool's reserve from the rates at which short and long work arrives."""

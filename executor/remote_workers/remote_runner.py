@@ -87,12 +87,16 @@ class RemoteRunner(Runner):
     def is_alive(self) -> bool:
         return self.session.state is not SessionState.GONE
 
+    @property
+    def may_outlive_kill_until_s(self) -> float:
+        return self.session.lease_ends_s
+
     # Commands from the executor.
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:
         """Send a batch of tasks, numbered consecutively from `first`."""
         limits_s = timeouts_s(tasks, self._handlers)
-        self.session.sent(first, limits_s)
+        self.session.sent(first, limits_s, [number for number, task in enumerate(tasks, first) if task.lease])
         # Expiry times are sent relative to the last heartbeat, so that the two machines' clocks need not agree. Its
         # arrival is converted to Unix time again for each batch, because the wall clock can be adjusted.
         _, arrived_s = self._last_heartbeat
@@ -131,12 +135,15 @@ class RemoteRunner(Runner):
             self.kill_as_crash()
 
     def kill_as_crash(self) -> None:
-        """End the session and close the stream, without recording a reason as `kill` does.
+        """End the session, without recording a reason as `kill` does.
 
         Open tasks count as crashed unless `kill` gave a reason. With no open tasks, this is an ordinary disconnection.
+        The runner stays alive while a leased task may be running, because its exit frees the task for another node.
         """
-        self.session.end()
-        self._stream.close(self.how_it_ended)
+        for number in self.session.end(time.monotonic()):
+            self.cancel(number)
+        if not self.is_alive:
+            self._stream.close(self.how_it_ended)
 
     def _give_up(self, number: int, status: Status, why: str) -> None:
         """Ask the worker to stop a task, and report the task with `status` without waiting for an answer."""
@@ -165,7 +172,9 @@ class RemoteRunner(Runner):
         if is_grace_over and not self.session.open_numbers:  # the worker has drained, but has not disconnected
             self.kill_as_crash()
         if self.session.update_state(now) is not previous_state:  # the worker now counts as disconnected or gone
-            self._stream.close("the worker sent no message for too long")
+            self._stream.close(
+                self.how_it_ended if self.session.is_ending else "the worker sent no message for too long"
+            )
 
     def final_statuses(self, unanswered: Iterable[int]) -> list[tuple[int, Status]]:
         """Return a final status for each task that has no result after the worker is gone.
@@ -181,6 +190,7 @@ class RemoteRunner(Runner):
 
     def close(self) -> None:
         self.kill_as_crash()
+        self._stream.close(self.how_it_ended)
 
     # Messages from the worker.
 
@@ -207,7 +217,7 @@ class RemoteRunner(Runner):
         if stream is self._stream:
             self.session.disconnected(now)
             if self.drain_started_at_s is not None and not self.session.open_numbers:
-                self.session.end()
+                self.session.end(now)
 
     def receive(self, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
         """Handle a message. `rows` are the task results in it, as converted by `read_task_ends`."""
@@ -251,12 +261,11 @@ class RemoteRunner(Runner):
     def _send_lease(self) -> None:
         """Send the lease's remaining time, measured from the arrival of the worker's last heartbeat.
 
-        The worker counts from when it sent that heartbeat, so network delay cannot extend the lease. The time is capped
-        at `return_s`, so tasks that need the lease have stopped before the node considers the worker gone.
+        The worker counts from when it sent that heartbeat, so network delay cannot extend the lease.
         """
         heartbeat_number, arrived_s = self._last_heartbeat
         lease, until_s = self._lease
-        left_s = max(0.0, min(until_s - arrived_s, self.session.return_s))
+        left_s = self.session.grant_lease(arrived_s, until_s)
         self._put(lambda: pb.ToWorker(beat=pb.NodeBeat(number=heartbeat_number, lease=lease, lease_left_s=left_s)))
 
     def _put(self, make: Callable[[], pb.ToWorker]) -> None:

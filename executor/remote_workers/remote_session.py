@@ -8,7 +8,7 @@ If the connection breaks, the worker has `return_s` seconds to reconnect and res
 After that the worker is considered gone, and each open task counts as a failed attempt.
 
 A worker that is gone may in fact still be running. Tasks that must not run twice are safe nevertheless: the worker runs
-them only under a time-limited *lease*, which has expired by then.
+them only under a time-limited *lease*, and a session does not end before they have stopped or the lease has expired.
 """
 
 from __future__ import annotations
@@ -43,6 +43,8 @@ class RemoteSession:
         received: The serial number of the last result message, by which repeated messages are recognized.
         unexpected_results: The number of results for tasks that were not open: late, duplicated or never sent.
         given_up: Tasks that the node no longer waits for, and whose end the worker has not reported.
+        lease_ends_s: The latest time until which the worker was allowed to run leased tasks.
+        is_ending: The node has given up on the worker, and only waits for its leased tasks to stop.
     """
 
     def __init__(self, slots: int, now: float, return_s: float = RETURN_S) -> None:
@@ -51,15 +53,32 @@ class RemoteSession:
         self.received = 0
         self.unexpected_results = 0
         self.given_up: set[int] = set()
+        self.lease_ends_s = now
+        self.is_ending = False
+        self._leased: set[int] = set()  # the open and given-up tasks that need the lease
         self._open: dict[int, float | None] = {}  # task number -> timeout, in the order sent
         self._since_s: dict[int, float] = {}  # task number -> when it was first seen running
         self._last_s = now  # when the last message arrived or, while disconnected, when the connection broke
 
     # Open tasks.
 
-    def sent(self, first: int, timeouts_s: Sequence[float | None]) -> None:
-        """Record that tasks were sent, one for each timeout. Their numbers are `first`, `first + 1` and so on."""
+    def sent(self, first: int, timeouts_s: Sequence[float | None], leased: Iterable[int] = ()) -> None:
+        """Record that tasks were sent, one for each timeout. Their numbers are `first`, `first + 1` and so on.
+
+        `leased` has the numbers of those that need the lease.
+        """
         self._open.update(enumerate(timeouts_s, first))
+        self._leased.update(leased)
+
+    def grant_lease(self, heartbeat_s: float, until_s: float) -> float:
+        """Return how long after its heartbeat, which arrived at `heartbeat_s`, the worker may run leased tasks.
+
+        The time is capped at `return_s`, so it is over before a silent worker is considered gone. An ending session
+        gets no extension.
+        """
+        until_s = min(until_s, self.lease_ends_s if self.is_ending else heartbeat_s + self.return_s)
+        self.lease_ends_s = max(self.lease_ends_s, until_s)
+        return max(0.0, until_s - heartbeat_s)
 
     def running(self, now: float) -> list[tuple[int, float]]:
         """Return the number and estimated start time of each running task.
@@ -122,6 +141,7 @@ class RemoteSession:
         self.received = serial
         for row in rows:
             number: int = row[0]
+            self._leased.discard(number)
             if self._close(number):
                 results.append(row)
             elif number in self.given_up:
@@ -150,6 +170,7 @@ class RemoteSession:
         for number in missing:
             self._close(number)
         self.given_up &= known
+        self._leased &= known
         return missing
 
     def update_state(self, now: float) -> SessionState:
@@ -158,8 +179,13 @@ class RemoteSession:
             self.state, self._last_s = SessionState.DISCONNECTED, now
         elif self.state is SessionState.DISCONNECTED and now - self._last_s > self.return_s:
             self.state = SessionState.GONE
+        if self.is_ending and (not self._leased or now >= self.lease_ends_s):
+            self.state = SessionState.GONE
         return self.state
 
-    def end(self) -> None:
-        """End the session without waiting for the worker to reconnect."""
-        self.state = SessionState.GONE
+    def end(self, now: float) -> list[int]:
+        """End the session as soon as no leased task can be running. Give up on the open tasks, and return them."""
+        self.is_ending = True
+        numbers = [number for number in tuple(self._open) if self.give_up(number)]
+        self.update_state(now)
+        return numbers

@@ -79,7 +79,7 @@ class RemoteWorkers:
             runner.resume(hello.numbers, stream, now)
             self._scheduler.resized(runner.number, runner.slots)
         self._runner_of[stream] = runner
-        self._forward_messages(runner)
+        self._apply_session_state(runner, now)
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
         """Handle a message, unless its stream is closed. `rows` are its results, as converted by `read_task_ends`."""
@@ -111,12 +111,12 @@ class RemoteWorkers:
 
     def _apply_session_state(self, runner: RemoteRunner, now: float) -> None:
         """Apply the state of the runner's session to the scheduler and the supervisor."""
-        match runner.session.state:
-            case SessionState.DISCONNECTED:
-                self._scheduler.resized(runner.number, 0)  # with no slots, it gets no tasks until it resumes
-            case SessionState.GONE if self._runners.pop(runner.token, None) is not None:
+        if not runner.is_alive:
+            if self._runners.pop(runner.token, None) is not None:
                 self._supervisor.leave(runner, now)
                 self._possibly_empty_sources.add(runner.source)
+        elif runner.session.is_ending or runner.session.state is SessionState.DISCONNECTED:
+            self._scheduler.resized(runner.number, 0)  # with no slots, it gets no tasks
         self._forward_messages(runner)
 
     def _forward_messages(self, runner: RemoteRunner) -> None:

@@ -194,6 +194,8 @@ def run_message(
             run.metadata = task.metadata
         if task.answered:  # the number of earlier attempts that reported a failure
             run.answered = task.answered
+        if task.attempt > 1 and task.setbacks is not None:
+            run.setbacks = task.setbacks
         if task.trace:
             run.trace = task.trace
         checked_name = checked_handler(handler)

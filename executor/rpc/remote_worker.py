@@ -214,7 +214,7 @@ class RemoteWorker:
                 wait_s = wait_min_s if was_stable else min(wait_s * 2, wait_max_s)
                 self._stopping.wait(random.uniform(0.5, 1.0) * wait_s)
         except ExecutorStopped:
-            pass  # `stop` stopped the executor without waiting for this thread
+            self.failure = self._executor.failure  # `None` if `stop` stopped it without waiting for this thread
         except Exception as error:
             _log.exception("the remote worker is stopping after an unexpected error")
             self.failure = f"the remote worker failed: {error!r}"

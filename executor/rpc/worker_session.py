@@ -179,6 +179,7 @@ class WorkerSession:
                 answered=run.answered,
                 trace=run.trace,
                 metadata=run.metadata,
+                setbacks=run.setbacks if run.HasField("setbacks") else None,
             )
             (checks if run.is_question else tasks).append(task)  # a "question" asks for the task's check
         return RunTasks(tasks=tasks, checks=checks)

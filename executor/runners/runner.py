@@ -36,12 +36,13 @@ class Runner(ABC):
         self.slots = slots
         self.is_ready = False  # tasks may be sent to it
         self.refusal: str | None = None  # the error message, if it failed to start
-        self.rss_bytes = 0
+        self.rss_bytes = 0  # including the programs that it has started
         self.loaded: set[str] = set()  # names of the functions that were passed to `load`
         self.killed: KillReason | None = None  # the reason of the first `kill`
         self.code: int | None = None  # exit code
 
         # Times on the monotonic clock.
+        self.untried_since_s = float("-inf")  # when it became ready, unless it has been sent a task since
         self.drain_started_at_s: float | None = None
         self.last_busy_at_s = float("-inf")  # when it was last seen to have tasks while draining
         self.socket_closed_at_s: float | None = None
@@ -54,6 +55,11 @@ class Runner(ABC):
     @abstractmethod
     def how_it_ended(self) -> str:
         """The cause of the exit, as text for error messages."""
+
+    @property
+    def may_outlive_kill_until_s(self) -> float:
+        """The monotonic time until which a runner that cannot be killed directly may stay alive after `kill`."""
+        return 0.0
 
     @abstractmethod
     def send(self, first: int, tasks: Sequence[Task]) -> None:

@@ -35,9 +35,18 @@ CONTROL_BYTES_MAX = 262_144  # a process with more unsent control bytes than thi
 class RunnerProcess(Runner):
     """A local worker process. `pid` is 0 until it has been forked. `cause` explains its exit, if that is known."""
 
-    def __init__(self, number: int, form: Form, slots: int, source: Source, log: LogForm | None = None) -> None:
+    def __init__(
+        self,
+        number: int,
+        form: Form,
+        slots: int,
+        source: Source,
+        log: LogForm | None = None,
+        handler: str = "",
+        cores: int = 1,
+    ) -> None:
         super().__init__(number, "the worker process 0", source, slots)  # `forked` puts the real pid in the name
-        self.form, self._log = form, log
+        self.form, self._log, self._handler, self._cores = form, log, handler, cores
         self.pidfd = -1
         self.cause = ""
         self._child_sockets: list[socket.socket] = []
@@ -55,7 +64,7 @@ class RunnerProcess(Runner):
 
     def ask_for_fork(self, server: ForkServerClient) -> None:
         """Request the fork, or raise `OSError`. While `pid` is 0, this may be repeated with another fork server."""
-        request = fork_request(self.number, self.form, self.slots, self.source, self._log)
+        request = fork_request(self.number, self.form, self.slots, self.source, self._log, self._handler, self._cores)
         server.ask(request, [*(end.fileno() for end in self._child_sockets), self._slots_fd])
 
     def forked(self, event: Forked) -> None:

@@ -89,7 +89,9 @@ class RunnerSupervisor:
 
     def start(self, request: Start, now: float) -> None:
         """Start a worker process. Raises `OSError`, and adds no runner, if descriptors or memory are exhausted."""
-        runner = RunnerProcess(request.runner, request.form, request.slots, request.source, self._log_form)
+        runner = RunnerProcess(
+            request.runner, request.form, request.slots, request.source, self._log_form, request.handler, request.cores
+        )
         runner.hold(self.lease, self._until_s)
         self.runners[runner.number] = runner
         for channel in runner.channels:

@@ -29,13 +29,16 @@ from itertools import count
 from operator import itemgetter
 
 from quorate.executor.capacity.demand import MEAN_UNKNOWN_S, LaneMean
+from quorate.executor.capacity.outages import Outages
 from quorate.executor.capacity.snapshot import SLOT
+from quorate.executor.handlers.batch import Batch as Batching
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.lanes.fair_heap import QUEUE, QueueKey
-from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue, lost_attempts
+from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue, setbacks
 from quorate.executor.lanes.handler_use import HandlerUse
 from quorate.executor.lanes.lane_queue import LaneQueue
+from quorate.executor.pools.own_pools import pool_key
 from quorate.executor.pools.pool import Pool, Pools
 from quorate.executor.pools.runner_load import Batch
 from quorate.executor.task import Form, Lane, Limits, Task
@@ -43,6 +46,7 @@ from quorate.executor.task import Form, Lane, Limits, Task
 # After this many attempts that may have crashed a worker, a task runs alone, so that it cannot take others down again.
 DEATHS_BEFORE_ISOLATION = 2
 QUEUE_IDLE_S = 60.0  # empty queues are dropped after this time, because users can create any number of kinds
+PROBES = Batching(size=1, wait_s=0.0)  # the calls of a handler during an outage
 
 # Returns `(task.handler, task.kind, task.level)` for a task, where `level` is its priority.
 _handler_kind_and_level = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
@@ -53,7 +57,11 @@ class Backlog:
 
     Attributes:
         usage_by_handler: The limits and running tasks of each handler that has a queue.
-        rates: Task starts per second by handler: the lower of the operator's and the declared rate limit.
+        rates: Task starts per second by handler: the lowest of the operator's rate limit, the declared one and that of an
+            outage.
+        outages: The batch handlers whose calls all fail.
+        gather_gap_s: See `HandlerQueue`.
+        lane_started: The number of tasks that each lane has sent to workers so far.
         lane_running: The number of running tasks in each lane. A `Batch` counts as one task if its runner runs only one
             task at a time (`Form.PROCESS`).
         lane_means: The mean run time of the tasks that recently arrived in each lane.
@@ -68,10 +76,13 @@ class Backlog:
         self.pools = pools
         self.usage_by_handler: dict[str, HandlerUse] = {}
         self.lane_running = dict.fromkeys(Lane, 0)
+        self.lane_started = dict.fromkeys(Lane, 0)
         self.lane_means = {lane: LaneMean() for lane in Lane}
         self.loads: dict[Hashable, int] = {}
         self.limits = limits
         self.rates: Mapping[str, float] = {}
+        self.outages = Outages()
+        self.gather_gap_s = math.inf
         self.needs_runners = False
         self.unproven: Collection[str] = ()
         self._labels = labels
@@ -98,12 +109,12 @@ class Backlog:
             shares_process = not queue.form.is_single
             if shares_process or queue.batching is not None:
                 # A task that crashes its worker would take down the others in its process or call, so isolate the
-                # suspects. A lost attempt, one that never reported an outcome, may have been such a crash.
+                # suspects.
                 isolate_at = DEATHS_BEFORE_ISOLATION if queue.batching is None else 1
-                isolated = [task for task in bucket if lost_attempts(task) >= isolate_at]
+                isolated = [task for task in bucket if setbacks(task) >= isolate_at]
                 if isolated:
                     self._add(self._queue(handler, kind, alone=True, now=now), isolated, level, now)
-                    bucket = [task for task in bucket if lost_attempts(task) < isolate_at]
+                    bucket = [task for task in bucket if setbacks(task) < isolate_at]
             if bucket:
                 self._add(queue, bucket, level, now)
 
@@ -214,7 +225,12 @@ class Backlog:
         """Count the tasks of a batch that was just sent as running. `tasks` is their number."""
         queue = batch.queue
         self.usage_by_handler[queue.handler].began(queue, batch.form, tasks)
-        self.lane_running[batch.lane] += 1 if batch.form is Form.PROCESS else tasks
+        self.lane_started[batch.lane] += tasks
+        if batch.form is Form.PROCESS:
+            self.lane_running[batch.lane] += 1
+        else:
+            self.lane_running[batch.lane] += tasks
+            queue.limiter.started(tasks, batch.sent_s)
         if batch.is_call:  # a call of a batch handler, whose remaining tasks may be too few to fill the next call
             queue.gather(batch.sent_s)
 
@@ -224,6 +240,7 @@ class Backlog:
         usage.ended(batch.queue, batch.form, tasks, is_over=is_over)
         if batch.form is not Form.PROCESS:
             self.lane_running[batch.lane] -= tasks
+            batch.queue.limiter.ended(tasks, batch.position, now - batch.sent_s, now)
         elif is_over:
             self.lane_running[batch.lane] -= 1
         if usage.has_blocked_queue:
@@ -333,12 +350,26 @@ class Backlog:
 
     def set_limits(self, limits: Limits, now: float) -> None:
         """Apply new limits from the operator. Where a handler also declares a limit, the lower one applies."""
+        self.limits = limits
         declared = {name: each.max_rate for name, each in self._handlers.items() if each.max_rate is not None}
-        operator_rates = {name: min(rate, declared.get(name, rate)) for name, rate in (limits.rates or {}).items()}
-        self.limits, self.rates = limits, declared | operator_rates
+        rates: dict[str, float] = {}
+        for source in (declared, limits.rates or {}, self.outages.rates(now)):
+            rates |= {name: min(rate, rates.get(name, rate)) for name, rate in source.items()}
+        self.rates = rates
         for usage in self.usage_by_handler.values():
             self._apply_limits(usage)
             self.unblock_queues(usage, now)
+
+    def apply_outages(self, now: float) -> None:
+        """Update the rate limits and the size of calls, after an outage has begun, lasted longer or ended."""
+        self.set_limits(self.limits, now)
+        for queue in tuple(self._batch_handler_queues):
+            self._update_batching(queue)
+
+    def batching(self, handler: str) -> Batching | None:
+        """Return the size and wait time that now apply to a batch handler's calls. Any thread may call this."""
+        declared = self._labels.batching(handler)
+        return PROBES if declared is not None and handler in self.outages else declared
 
     def refill_tokens(self, now: float) -> None:
         """Refill the token buckets of rate-limited handlers, and unblock their queues."""
@@ -367,8 +398,9 @@ class Backlog:
     def forget_idle(self, now: float) -> None:
         """Drop queues that have been idle for `QUEUE_IDLE_S`, and the `HandlerUse` of handlers without queues."""
         for key, queue in list(self._queues.items()):
-            # Keep a queue on which `trim` has set `skips_gathering`, because a new queue would gather again.
-            if queue.queued == 0 and now - queue.last_used_at_s > QUEUE_IDLE_S and not queue.skips_gathering:
+            # A new queue would gather again after `trim`, or start more programs than the machine can hold.
+            is_kept = queue.skips_gathering or (queue.programs_max != UNLIMITED and queue.handler in self._handlers)
+            if queue.queued == 0 and now - queue.last_used_at_s > QUEUE_IDLE_S and not is_kept:
                 usage = self.usage_by_handler[queue.handler]
                 # Keep a handler whose token bucket is empty. It would come back with a full bucket, and so exceed its
                 # rate limit.
@@ -406,7 +438,7 @@ class Backlog:
         return queue
 
     def _update_batching(self, queue: HandlerQueue) -> None:
-        queue.batching = self._labels.batching(queue.handler)
+        queue.batching, queue.gather_gap_s = self.batching(queue.handler), self.gather_gap_s
         if queue.batching is not None:
             self._batch_handler_queues[queue] = None
 
@@ -419,8 +451,8 @@ class Backlog:
             pool.is_wanted = pool.is_used = self.needs_runners = True
 
     def _pool_and_lane(self, handler: str, kind: str, *, alone: bool) -> tuple[Pool, Lane]:
-        source, lane = self._handlers[handler].source, self._labels.lane(handler, kind)
-        return self.pools[source, self._labels.form(handler, kind, alone=alone)], lane
+        key = pool_key(self._handlers[handler], self._labels.form(handler, kind, alone=alone))
+        return self.pools[key], self._labels.lane(handler, kind)
 
     def _is_unknown(self, queue: HandlerQueue) -> bool:
         return self.is_unknown(queue.handler, queue.kind, queue.lane)

@@ -27,6 +27,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue
 from quorate.executor.lanes.handler_use import BURST_S
+from quorate.executor.pools.own_pools import pool_key
 from quorate.executor.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
 from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.scheduling.backlog import Backlog
@@ -60,7 +61,7 @@ class CapacityView:
         declared = self._handlers.get(handler)
         queue, pool = backlog.locate(handler, kind)
         if declared is not None and pool is None:
-            pool = backlog.pools.get((declared.source, labels.form(handler, kind)))
+            pool = backlog.pools.get(pool_key(declared, labels.form(handler, kind)))
         if declared is None or pool is None:
             return Profile(handler_kind, None, Lane.CPU_SHORT, is_blocked=True)
         lane = labels.lane(handler, kind) if queue is None else queue.lane
@@ -76,8 +77,10 @@ class CapacityView:
         if queue is not None and queue.limit != UNLIMITED and pool.form is not Form.PROCESS:
             # The executor adapts this limit itself. It does not apply in `PROCESS` pools, which run CPU-bound tasks.
             concurrency_limits.append((handler_kind, queue.limit))
+        if queue is not None and queue.programs_max != UNLIMITED:
+            concurrency_limits.append((handler_kind, queue.programs_max))
         rate = backlog.rates.get(handler)
-        batch = declared.batch
+        batch = backlog.batching(handler)
         return Profile(
             handler_kind,
             pool,
@@ -235,6 +238,6 @@ def _pool_state(pool: Pool) -> PoolState:
         unknown=pool.running_unknown,  # running tasks that may be short or long
         probes=max(1, pool.slots // SLOTS_PER_PROBE),  # how many such tasks may use the reserved slots
         lent=pool.lent,
-        is_shared=pool.form is Form.PROCESS,  # process pools share one limit on long tasks
+        is_shared=pool.shares_cores,
         is_starting=is_starting,
     )

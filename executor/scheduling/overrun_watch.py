@@ -5,14 +5,17 @@ A *runner* is a worker process or a remote worker. It has one *slot* for each ta
 learns a *label* for each handler, which says whether its tasks are CPU-bound or I/O-bound, and short or long. The
 *cutoff* is the highest run time that counts as short.
 
-There are four reactions:
+The reactions are:
 
 - A short task that runs for more than twice the cutoff has *overrun*, and is reclassified as long. If it occupies a
   slot that is reserved for short tasks, its pool gets a spare slot.
-- A process that has been running a long CPU-bound task for `RENICE_AFTER_S` gets a lower CPU priority.
+- A process that has been running a long task for `RENICE_AFTER_S` gets a lower CPU priority.
 - If every slot of a runner has been running its task for `STUCK_S`, the tasks that are queued in that runner are
   *recalled*: taken back to run elsewhere.
 - If a task has a process to itself and is still running `HARD_AFTER_S` after its timeout, the process is killed.
+- A task that has had a process to itself for `WATCH_AFTER_S` shows whether its handler computes or waits.
+- A coroutine that blocks its event loop moves its handler out of the loop. The process is killed only at the task's
+  hard timeout or after `BLOCKED_S_MAX`, because that ends all other tasks in the loop too.
 
 This module only decides: it appends instructions to the list `out`, and the executor carries them out.
 """
@@ -33,6 +36,8 @@ OVERRUN_FACTOR = 2.0  # a task has overrun after this multiple of the cutoff
 RENICE_AFTER_S = 1.0  # renicing cannot be undone, so it is not worth it for a shorter task
 STUCK_S = 0.04  # twenty times the target run time of a batch; tasks queued behind it are recalled
 HARD_AFTER_S = 5.0  # grace period between a task's timeout, which its handler can delay or catch, and the kill
+WATCH_AFTER_S = 1.0
+BLOCKED_S_MAX = 60.0
 
 
 class OverrunWatch:
@@ -60,7 +65,7 @@ class OverrunWatch:
             cutoff_s = self._labels.cutoff_s(batch.lane.resource)
             if not batch.is_long and running_s > OVERRUN_FACTOR * cutoff_s:
                 changes += self._overran(pool, runner, batch, running_s, now)
-            if batch.is_long and not runner.is_reniced and running_s > RENICE_AFTER_S and pool.form is Form.PROCESS:
+            if batch.is_long and not runner.is_reniced and running_s > RENICE_AFTER_S and pool.form.is_single:
                 runner.is_reniced = True
                 self._out.append(Renice(runner=runner.number))
             if running_s > STUCK_S:
@@ -72,6 +77,37 @@ class OverrunWatch:
             self._recall(runner, stuck)
         return changes
 
+    def inspect_heartbeat(self, runner: RunnerLoad, stuck: int, now: float) -> list[Label]:
+        """Return the labels that a heartbeat changes. `stuck` is the task that blocks the event loop, or 0."""
+        if stuck:
+            return self._blocks_loop(runner, stuck, now)
+        runner.blocked_since_s = None
+        if not runner.form.is_single or not runner.batches or runner.busy_cores is None:
+            return []
+        batch = runner.batches[0]
+        if batch.is_lent or now - batch.started_at_s < WATCH_AFTER_S:
+            return []
+        return self._labels.watched(batch.queue.handler, batch.queue.kind, runner.busy_cores, now)
+
+    def _blocks_loop(self, runner: RunnerLoad, number: int, now: float) -> list[Label]:
+        """React to a blocked event loop. `number` matches no task if the runner cannot tell which one blocks it."""
+        batch = runner.find(number)
+        if runner.blocked_since_s is None:
+            runner.blocked_since_s = now
+        if batch is not None:
+            self._enforce_hard_timeout(runner, batch, number, now - batch.sent_s)
+        if now - runner.blocked_since_s > BLOCKED_S_MAX and runner.state is not RunnerState.DOOMED:
+            runner.state = RunnerState.DOOMED
+            why = (
+                f"the handler blocked its event loop for more than {BLOCKED_S_MAX:g} s; await the blocking call, or "
+                "declare the handler without async"
+            )
+            if batch is None:
+                self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
+            else:
+                self._out.append(Kill(runner=runner.number, number=number, status=Status.TIMED_OUT, why=why))
+        return [] if batch is None else self._labels.blocked_loop(batch.queue.handler, batch.queue.kind, now)
+
     def _overran(self, pool: Pool, runner: RunnerLoad, batch: Batch, running_s: float, now: float) -> list[Label]:
         """Reclassify a running batch as long, and return the labels that changed as a result."""
         queue = batch.queue
@@ -80,13 +116,14 @@ class OverrunWatch:
         # For fair scheduling, charge the handler for the time beyond its estimate.
         pool.lanes[batch.lane].charge(queue.handler, running_s - batch.estimate_s)
         batch.estimate_s = running_s
-        self._log.note(
-            now,
-            f"handler {queue.handler}",
-            "treat a running task as long",
-            f"the task has run for {running_s * 1000:.0f} ms in runner {runner.number}; long tasks running: "
-            f"{pool.running_long}, spare slots: {pool.spares}",
-        )
+        if pool.form is Form.PROCESS or pool.spares:  # hundreds of coroutines would push all else out of the log
+            self._log.note(
+                now,
+                f"handler {queue.handler}",
+                "treat a running task as long",
+                f"the task has run for {running_s * 1000:.0f} ms in runner {runner.number}; long tasks running: "
+                f"{pool.running_long}, spare slots: {pool.spares}",
+            )
         return self._labels.overran(queue.handler, queue.kind, running_s, now)
 
     def _enforce_hard_timeout(self, runner: RunnerLoad, batch: Batch, number: int, running_s: float) -> None:

@@ -19,6 +19,7 @@ A task passes through the scheduler in four steps:
 - `Backlog` holds the queued tasks and enforces the limits.
 - `Sender` chooses the next batch for each free slot.
 - `OverrunWatch` looks for running tasks that take too long.
+- `ProgramWatch` limits the handlers whose tasks start expensive programs.
 - `Upkeep` decides how many runners and slots each pool has, and starts or resizes runners to match.
 - `RunTally` counts the runs of each handler.
 - `CapacityView` describes the free capacity to callers that keep their own backlog.
@@ -26,25 +27,29 @@ A task passes through the scheduler in four steps:
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Mapping, Sequence
 
+from quorate.executor.capacity.program_costs import ProgramsUse
 from quorate.executor.capacity.snapshot import Snapshot
 from quorate.executor.decision_log import DecisionLog
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.labels.labels import Labels
-from quorate.executor.pools.instructions import Instruction, Kill
+from quorate.executor.lanes.handler_queue import HandlerQueue
+from quorate.executor.pools.instructions import Instruction
 from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import RunnerLoad, RunnerState
 from quorate.executor.pools.upkeep import Upkeep
 from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.scheduling.capacity_view import CapacityView
 from quorate.executor.scheduling.overrun_watch import OverrunWatch
+from quorate.executor.scheduling.program_watch import ProgramWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
 from quorate.executor.scheduling.views import lane_statistics, rooms, runner_statistics
-from quorate.executor.stats import LaneStatistics, RunnerStatistics
-from quorate.executor.task import Form, Label, Lane, Limits, Reason, Sample, Status, Task
+from quorate.executor.stats import LaneStatistics, MemoryUse, RunnerStatistics
+from quorate.executor.task import Form, Label, Lane, Limits, Reason, Sample, Task
 
 # How often the priorities of queued tasks are updated for their age. A task gains at most one level per second.
 REFRESH_S = 0.25
@@ -64,6 +69,7 @@ class Scheduler:
         workers: Number of long tasks that may run concurrently in processes.
         source: The first source, whose runners start before any task arrives. Use `add` for others.
         uses_admission: Whether the caller offers only as many tasks as can start (admission control).
+        gather_gap_s: See `HandlerQueue`.
     """
 
     def __init__(
@@ -76,6 +82,7 @@ class Scheduler:
         limits: Limits | None = None,
         source: Source = PLAIN,
         uses_admission: bool = False,
+        gather_gap_s: float = math.inf,
     ) -> None:
         self.labels = labels
         self._log = DecisionLog()
@@ -86,11 +93,13 @@ class Scheduler:
         self._upkeep.add(source, is_warm=True)
         self.pools = self._upkeep.pools
         self.backlog = Backlog(labels, handlers, self.pools, limits or Limits())
+        self.backlog.gather_gap_s = gather_gap_s
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
         self._sender.uses_admission = uses_admission
         self.view = CapacityView(labels, handlers, self.backlog)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
+        self._program_watch = ProgramWatch(self.backlog, self._upkeep.pressure, self._log, cores=cores)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
         self._last_runner_id = 0
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
@@ -119,7 +128,9 @@ class Scheduler:
         """
         if unproven is not None:
             self.backlog.unproven = unproven
+        self._upkeep.update_own_pools(now)
         self._upkeep.activate_needed_pools()
+        self._needs_staffing = True
         self.view.revision += 1
         self.backlog.relabel_all(now)
 
@@ -162,10 +173,13 @@ class Scheduler:
         self.reassign_queues(now)
         self._needs_staffing = True
 
-    def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> None:
-        """Remove an exited runner, after its tasks have been reported. `early` means that it never ran a task."""
+    def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> int:
+        """Remove an exited runner, after its tasks have been reported. `early` means that it never ran a task.
+
+        Return how many consecutive attempts to start a runner of its pool have failed.
+        """
         if runner not in self._runners:
-            return
+            return 0
         pool, record = self._runners[runner]
         for batch in list(record.batches):  # normally empty; requeue anything that the caller did not report
             self.returned(runner, batch.open_numbers(), now)
@@ -175,26 +189,36 @@ class Scheduler:
             pool.lanes[last.lane].charge(last.queue.handler, DEATH_COST_S)
         self._upkeep.gone(pool, record, now, early=early, why=why)
         self._needs_staffing = True
+        return pool.failed_starts
 
     def heartbeat(
-        self, runner: int, rss_bytes: int, gil_wait_s: float, now: float, *, stuck: int = 0, abandoned: int = 0
+        self,
+        runner: int,
+        rss_bytes: int,
+        gil_wait_s: float,
+        now: float,
+        *,
+        stuck: int = 0,
+        abandoned: int = 0,
+        busy_cores: float | None = None,
+        programs: Mapping[int, ProgramsUse] | None = None,
     ) -> None:
         """Handle a heartbeat, which arrives twice per second.
 
         `stuck` identifies the task that blocks the runner's event loop, and is 0 if no task does.
         `abandoned` counts the tasks that ignored an interrupt and are still running.
+        `busy_cores` is how many cores the runner and its programs have needed since the last heartbeat.
+        `programs` is what the programs of its tasks use, by `Task.seq`.
         """
         if runner not in self._runners:
             return
         pool, record = self._runners[runner]
+        record.busy_cores = busy_cores
+        self._program_watch.heartbeat(record, programs or {})
         self._upkeep.heartbeat(pool, record, rss_bytes, gil_wait_s, abandoned, now)
-        if stuck and record.state is not RunnerState.DOOMED:
-            record.state = RunnerState.DOOMED
-            why = (
-                "the handler blocked its event loop for 5 s; await the blocking call, or declare the handler without "
-                "async"
-            )
-            self._instructions.append(Kill(runner=runner, number=stuck, status=Status.TIMED_OUT, why=why))
+        self._apply_label_changes(self._overrun_watch.inspect_heartbeat(record, stuck, now), now)
+        if stuck:
+            self._upkeep.retire(record, "a task blocks its event loop", now)
         self._needs_staffing = True
 
     def retire(self, runner: int, why: str, now: float) -> None:
@@ -220,7 +244,7 @@ class Scheduler:
             for batch, ended_tasks, is_over in groups:
                 if batch is not None:
                     count = len(ended_tasks) - ended_tasks.count(None)
-                    record.last_ended = batch
+                    record.last_ended, pool.last_finished_s = batch, now
                     self._sender.ended(pool, record, batch, count, now, is_over=is_over)
                     self._upkeep.count_finished(record, batch.queue.handler, count, now)
         except Exception as error:
@@ -256,24 +280,53 @@ class Scheduler:
         return displaced
 
     def measured(
-        self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float, *, timed_out: int = 0
+        self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float, *, unsuccessful: int = 0
     ) -> None:
         """Record `count` finished runs, of which `samples` were measured, and update their queue's label and limit.
 
-        `kind` names the subset of the handler's tasks that the runs belong to.
+        `kind` names the subset of the handler's tasks that the runs belong to. `unsuccessful` of them failed or were
+        interrupted.
         """
         self.tally.ran(handler, samples, count)
         self._apply_label_changes(self.labels.observe(handler, kind, samples, count, now), now)
+        if count > unsuccessful and self.backlog.outages.call_succeeded(handler):
+            self._outage_changed(handler, "full batches", "a call has succeeded", now)
         queue = self.backlog.find(handler, kind)
         if queue is None:
             return
+        if queue.program_costs is not None:
+            queue.program_costs.count_runs(count)
         if queue.is_unknown:  # too few of its runs had been measured, which may have changed now
             self.backlog.update_known(queue, now)
-        if queue.form is not Form.PROCESS:  # only I/O-bound tasks have an adaptive concurrency limit
-            pool = self.backlog.pool_of(queue)
-            concurrency_limit_changed = self._upkeep.measured(pool, queue, samples, count, timed_out, now)
-            if concurrency_limit_changed:
-                self.backlog.unblock_handler(handler, now)
+        if queue.form is not Form.PROCESS:
+            self._upkeep.measured(self.backlog.pool_of(queue), samples, count)
+            queue.limiter.succeeded(count - unsuccessful)
+            self._adapt_limit(queue, now)
+
+    def batch_failed(self, handler: str, now: float) -> None:
+        """Record that a call with several tasks has failed as a whole.
+
+        Backing off helps only if the caller keeps the backlog, so an outage needs admission control.
+        """
+        if self._sender.uses_admission and self.backlog.outages.batch_failed(handler, now):
+            self._outage_changed(handler, "single tasks with backoff", "several batches in a row have failed", now)
+
+    def _outage_changed(self, handler: str, decision: str, why: str, now: float) -> None:
+        self._log.note(now, f"calls of {handler}", decision, why)
+        self.backlog.apply_outages(now)
+        self.view.revision += 1
+
+    def _adapt_limit(self, queue: HandlerQueue, now: float) -> None:
+        """Update a queue's adaptive limit. Only I/O-bound tasks in shared, local pools have one."""
+        before = queue.limiter.limit
+        pool = self.backlog.pool_of(queue)
+        if queue.alone or pool.form is Form.PROCESS or pool.source.is_remote or pool.handler:
+            return
+        if (why := queue.limiter.update(now)) is not None:
+            decision = f"concurrency {before or 'unlimited'} -> {queue.limiter.limit or 'unlimited'}"
+            self._log.note(now, f"limit of {queue.handler}", decision, why)
+            self.view.revision += 1
+            self.backlog.unblock_handler(queue.handler, now)
 
     def inspect_running(self, runner: int, running: Sequence[tuple[int, float]], now: float) -> None:
         """Look for overlong tasks among a runner's running ones, given as `(number, start time)` pairs."""
@@ -333,9 +386,9 @@ class Scheduler:
         self.view.revision += 1
         self._needs_staffing = True
 
-    def update_pressure(self, memory_share: float, cpu_pressure: float, now: float) -> None:
-        """Record memory use, as a fraction of the limit, and CPU pressure, in percent (PSI "some avg10")."""
-        self._upkeep.update_pressure(memory_share, cpu_pressure, now)
+    def update_pressure(self, memory: MemoryUse, cpu_pressure: float, now: float) -> None:
+        """Record memory use, and CPU pressure in percent (PSI "some avg10")."""
+        self._upkeep.update_pressure(memory, cpu_pressure, now)
         self._needs_staffing = True
 
     def tick(self, now: float) -> None:
@@ -346,6 +399,8 @@ class Scheduler:
         if now - self._refreshed_s < REFRESH_S:
             return
         self._refreshed_s = now
+        if self.backlog.outages:
+            self.backlog.apply_outages(now)
         self._apply_label_changes(self.labels.tick(now), now)
         for pool in self.pools.values():
             for lane in pool.lanes.values():
@@ -353,7 +408,11 @@ class Scheduler:
         if now - self._sized_s >= SIZING_S:
             self._sized_s = now
             self.backlog.forget_idle(now)
-            self._upkeep.forget(self.backlog.queues())  # forgets the concurrency limits of all *other* queues
+            for queue in self.backlog.queues():
+                if queue.running:
+                    self._adapt_limit(queue, now)
+            if self._program_watch.tick((record for _, record in self._runners.values()), now):
+                self.view.revision += 1
             self.view.update_outside_backlogs()  # counts the tasks that still wait in the caller's own backlog
             self._upkeep.tick(now)
             self._needs_staffing = True

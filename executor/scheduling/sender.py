@@ -53,7 +53,7 @@ class Sender:
                 is_long = key[QUEUE].lane.is_long
                 runner = pool.pick_runner(is_long=is_long)
                 assert runner is not None, "a pool with a free slot has a runner for it"
-                if is_long and pool.form is Form.PROCESS and not runner.is_reniced:
+                if is_long and pool.form.is_single and not runner.is_reniced:
                     # A process that runs long tasks gets a lower CPU priority.
                     runner.is_reniced = True
                     self._out.append(Renice(runner=runner.number))

@@ -14,7 +14,7 @@ from quorate.executor.labels.labels import Labels
 from quorate.executor.pools.pool import Pools
 from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.stats import LaneStatistics, RunnerStatistics
-from quorate.executor.task import Form, Lane
+from quorate.executor.task import Lane
 
 _LANES = tuple(Lane)  # iterating over the enum itself takes ten times as long
 _ZEROS = dict.fromkeys(Lane, 0)
@@ -33,14 +33,14 @@ def slots(pools: Pools) -> dict[Lane, int]:
     for pool in pools.values():
         if not pool.is_used:
             continue
-        if pool.form is Form.PROCESS:
+        if pool.shares_cores:
             cpu_short += pool.slots
             # All process pools share one limit on long tasks, so their long slots do not add up.
             cpu_long_in_processes = max(cpu_long_in_processes, pool.long_slots)
         else:
             io_short += pool.slots
             io_long += pool.long_slots
-            is_pool_type_fixed = pool.source.form is not None  # `source` describes the pool's handlers
+            is_pool_type_fixed = pool.source.form is not None or pool.handler
             if is_pool_type_fixed or pool.source.is_remote:
                 cpu_short += pool.slots
                 cpu_long_in_io_pools += pool.long_slots
@@ -103,6 +103,7 @@ def lane_statistics(
             mean_s=backlog.lane_means[lane].mean_s,
             median_wait_s=max((pool.lanes[lane].median_wait_s for pool in pools.values()), default=0.0),
             waits_since_s=oldest_stored_at[lane],
+            started=backlog.lane_started[lane],
         )
         for lane in Lane
     }

@@ -20,17 +20,18 @@ _UNLIMITED_BYTES = 1 << 62  # cgroup v1 reports "no limit" as a number above thi
 class _MemoryFiles:
     """The names of the files that hold the memory limits and usage in one cgroup version.
 
-    `cached` is not a file, but the field of `memory.stat` that counts reclaimable file pages.
+    `cached` and `anonymous` are fields of `memory.stat`: the reclaimable file pages, and the processes' own pages.
     """
 
     limits: tuple[str, ...]
     used: str
     cached: str
+    anonymous: str
 
 
-_V1 = _MemoryFiles(("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file")
+_V1 = _MemoryFiles(("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file", "total_rss")
 # Above `memory.high`, the group is throttled.
-_V2 = _MemoryFiles(("memory.max", "memory.high"), "memory.current", "inactive_file")
+_V2 = _MemoryFiles(("memory.max", "memory.high"), "memory.current", "inactive_file", "anon")
 
 
 class ControlGroups:
@@ -82,16 +83,17 @@ class ControlGroups:
     def memory(self) -> Iterator[tuple[int, int]]:
         """Yield `(bytes in use, limit)` for each group that has a memory limit."""
         for directory, files in self._memory_directories:
-            found = [
-                int(fields[0])
-                for name in files.limits
-                if (fields := _read_fields(directory / name)) and fields[0].isdigit()
-            ]
-            limits = [limit for limit in found if limit < _UNLIMITED_BYTES]
-            if limits and (used := _read_fields(directory / files.used)):
-                stat = _read_fields(directory / "memory.stat")
-                cached = int(stat[stat.index(files.cached) + 1]) if files.cached in stat else 0
-                yield int(used[0]) - cached, min(limits)
+            limit = _memory_limit(directory, files)
+            if limit is not None and (used := _read_fields(directory / files.used)):
+                yield int(used[0]) - _memory_stat(directory, files.cached), limit
+
+    def own_anonymous_bytes(self) -> int:
+        """Return the anonymous memory of all processes in this process's own group, or 0 if that group has no limit."""
+        for version in (_V2, _V1):
+            own = next((directory for directory, files in self._memory_directories if files is version), None)
+            if own is not None and _memory_limit(own, version) is not None:
+                return _memory_stat(own, version.anonymous)
+        return 0
 
     def cpu_pressure_file(self) -> Path | None:
         """Return the group's `cpu.pressure` file, or `None` if it has none, in which case /proc/pressure applies."""
@@ -99,6 +101,16 @@ class ControlGroups:
             return None
         found = self._v2_directories[0] / "cpu.pressure"
         return found if found.is_file() else None
+
+
+def _memory_limit(directory: Path, files: _MemoryFiles) -> int | None:
+    texts = [fields[0] for name in files.limits if (fields := _read_fields(directory / name))]
+    return min((int(text) for text in texts if text.isdigit() and int(text) < _UNLIMITED_BYTES), default=None)
+
+
+def _memory_stat(directory: Path, name: str) -> int:
+    stat = _read_fields(directory / "memory.stat")
+    return int(stat[stat.index(name) + 1]) if name in stat else 0
 
 
 def _parse_mount(line: str) -> tuple[frozenset[str], str, Path]:

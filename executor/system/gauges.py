@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import sys
 from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
+from quorate.executor.stats import MemoryUse
 from quorate.executor.system.control_groups import ControlGroups
 
 PRESSURE = Path("/proc/pressure/cpu")
@@ -21,27 +23,33 @@ def cores(groups: ControlGroups | None = None) -> int:
 
 
 class Gauges:
-    """Reads memory use and CPU pressure, taking this process's control groups into account."""
+    """Reads memory use and CPU pressure, taking this process's control groups and the user's `memory_mb` into account."""
 
-    def __init__(self, groups: ControlGroups | None = None) -> None:
-        self._groups = groups or ControlGroups()
+    def __init__(self, groups: ControlGroups | None = None, memory_mb: int | None = None) -> None:
+        self._groups, self._memory_mb = groups or ControlGroups(), memory_mb
         self._pressure = self._groups.cpu_pressure_file() or PRESSURE
-        self._share = 0.0
+        self._memory = MemoryUse(0, sys.maxsize)
 
-    def memory_share(self, runners_bytes: int) -> float:
-        """Return the fraction of the memory limit that this process and its workers (`runners_bytes` of RSS) use.
+    def memory(self, runners_bytes: int) -> MemoryUse:
+        """Return the memory that this process, its workers and their programs use. The last two have `runners_bytes`.
 
-        The machine and each control group have a limit, and the largest fraction is returned. Usage is the smaller of
-        two values: the processes' total RSS, which counts shared pages repeatedly, and all memory in use, which
-        includes other programs. If measuring fails, for example without a free file descriptor, the previous value is
-        returned.
+        Of all limits, the one with the largest share in use is returned. Usage is the smaller of two values: the
+        processes' total RSS, which counts shared pages repeatedly, and all memory in use, which includes other
+        programs. In a container or service with a limit, all of its processes count, because they are killed together.
+        If measuring fails, for example without a free file descriptor, the previous value is returned.
         """
         with suppress(OSError, psutil.Error):
-            own_bytes = runners_bytes + psutil.Process().memory_info().rss
+            rss_bytes = runners_bytes + psutil.Process().memory_info().rss
+            own_bytes = max(rss_bytes, self._groups.own_anonymous_bytes())
             machine = psutil.virtual_memory()
             limits = [(machine.total - machine.available, machine.total), *self._groups.memory()]
-            self._share = max(min(own_bytes, used) / limit for used, limit in limits if limit > 0)
-        return self._share
+            limits.append((rss_bytes, (self._memory_mb or 0) << 20))
+            uses = (MemoryUse(min(own_bytes, used), limit) for used, limit in limits if limit > 0)
+            self._memory = max(uses, key=lambda use: use.share)
+        return self._memory
+
+    def memory_share(self, runners_bytes: int) -> float:
+        return self.memory(runners_bytes).share
 
     def cpu_pressure(self) -> float:
         """Return the percentage of the last 10 s in which a process waited for a core, or 0.0 if unavailable."""

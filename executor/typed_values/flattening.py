@@ -2,26 +2,31 @@
 
 A *model* is an instance of a dataclass or of a pydantic model. Its class is not sent: `conversion.py` rebuilds the
 argument from the handler's annotation. An argument that contains a model may therefore also contain the other types
-that an annotation can restore, such as enums and sets. pydantic is never imported.
+that an annotation can restore, such as enums and sets. The plain form is all that handlers in other languages and
+older workers read, so it does not depend on the repairs of `repairs.py`.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Set
-from datetime import date
-from decimal import Decimal
+from collections.abc import Collection, Mapping, Set
 from enum import Enum
 from typing import Any
-from uuid import UUID
 
-from quorate.executor.encoding.plain_values import DEPTH_MAX, nearest_value
+from quorate.executor.encoding.plain_values import DEPTH_MAX, has_repeated_keys, nearest_key, nearest_value
 from quorate.executor.errors import PayloadError
 
 
 def is_model_class(kind: object) -> bool:
     """Return whether `kind` is a dataclass or a pydantic model class."""
     return isinstance(kind, type) and (dataclasses.is_dataclass(kind) or hasattr(kind, "__pydantic_validator__"))
+
+
+def field_names(kind: Any) -> Collection[str]:
+    """Return the names of the fields of a model class."""
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    return getattr(kind, "__pydantic_fields__", ())
 
 
 def contains_model(value: object, depth: int = 0) -> bool:
@@ -42,7 +47,10 @@ def flatten(value: Any, depth: int = 0) -> object:
     if is_model_class(type(value)):
         return flatten(_fields(value), depth)
     if isinstance(value, Mapping):
-        return {_key(name): flatten(one, depth + 1) for name, one in value.items()}
+        plain = {nearest_key(name): flatten(one, depth + 1) for name, one in value.items()}
+        if len(plain) < len(value) or has_repeated_keys(value):
+            raise PayloadError(f"a {type(value).__qualname__} has several values for one plain key; send lists instead")
+        return plain
     if isinstance(value, Set | list | tuple):
         return [flatten(one, depth + 1) for one in value]
     return nearest_value(value)  # for example, a path becomes text
@@ -55,14 +63,6 @@ def _fields(model: Any) -> object:
         return model.model_dump(by_alias=False, round_trip=True)
     except Exception as error:  # from the model's own serializers and properties
         raise PayloadError(f"a {type(model).__qualname__} cannot be sent: {type(error).__name__}: {error}") from error
-
-
-def _key(name: object) -> object:
-    """Flatten a mapping key to text or an integer. Any other key is left for the encoder to reject."""
-    plain = flatten(name)
-    if isinstance(plain, UUID | Decimal | date):
-        return str(plain)
-    return plain if isinstance(plain, str | int) else name
 
 
 def _require_depth(depth: int) -> None:

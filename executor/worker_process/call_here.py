@@ -149,7 +149,7 @@ def call_here(
     """Call `function`, running a coroutine to completion. Raises `TimeLimitExceeded` after `limit_s`."""
     if call.is_async:
         return _run_coroutine(_await_with_timeout(call, function, limit_s, args, kwargs))
-    with _interrupted_after(limit_s, call.handler):
+    with _interrupted_after(limit_s, call):
         return function(*args, **kwargs)
 
 
@@ -183,35 +183,37 @@ async def _await_with_timeout(
             return await function(*args, **kwargs)
     except TimeoutError:
         if limit.expired() and limit_s is not None:
-            raise _timeout_error(call.handler, limit_s) from None
+            raise _timeout_error(call, limit_s) from None
         raise
 
 
-def _timeout_error(name: str, limit_s: float) -> TimeLimitExceeded:
-    return TimeLimitExceeded(f"handler {name!r} ran longer than its timeout_s of {limit_s:g}")
+def _timeout_error(call: HandlerCall, limit_s: float) -> TimeLimitExceeded:
+    return call.time_limit.error(
+        f"handler {call.handler!r} ran longer than its {call.time_limit.option} of {limit_s:g}"
+    )
 
 
 @contextmanager
-def _interrupted_after(limit_s: float | None, name: str) -> Iterator[None]:
-    """Raise `TimeLimitExceeded` in the `with` block after `limit_s`. `name` is the handler, for the message."""
+def _interrupted_after(limit_s: float | None, call: HandlerCall) -> Iterator[None]:
+    """Raise the handler's `TimeLimitExceeded` in the `with` block after `limit_s`."""
     if limit_s is None:
         yield
         return
     has_timer = hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()
     try:
-        with (_timeout_by_signal if has_timer else _timeout_by_thread)(limit_s):
+        with (_timeout_by_signal if has_timer else _timeout_by_thread)(limit_s, call.time_limit.error):
             yield
     except TimeLimitExceeded as error:
         # The timers raise the exception without a message, so add one.
-        raise (error if error.args else _timeout_error(name, limit_s)) from None
+        raise (error if error.args else _timeout_error(call, limit_s)) from None
 
 
 @contextmanager
-def _timeout_by_signal(limit_s: float) -> Iterator[None]:
+def _timeout_by_signal(limit_s: float, error: type[TimeLimitExceeded]) -> Iterator[None]:
     """Enforce the limit with SIGALRM, and afterward restore any previous timer, such as the test's own timeout."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
-        raise TimeLimitExceeded
+        raise error
 
     handler = signal.signal(signal.SIGALRM, interrupt)
     started_s = time.monotonic()
@@ -226,7 +228,7 @@ def _timeout_by_signal(limit_s: float) -> Iterator[None]:
 
 
 @contextmanager
-def _timeout_by_thread(limit_s: float) -> Iterator[None]:
+def _timeout_by_thread(limit_s: float, error: type[TimeLimitExceeded]) -> Iterator[None]:
     """Enforce the limit with a timer thread. The lock keeps it from raising after the block has ended."""
     thread, lock, is_running, has_fired = threading.get_ident(), threading.Lock(), True, False
 
@@ -235,7 +237,7 @@ def _timeout_by_thread(limit_s: float) -> Iterator[None]:
         with lock:
             if is_running:
                 has_fired = True
-                raise_in_thread(thread, TimeLimitExceeded)
+                raise_in_thread(thread, error)
 
     timer = threading.Timer(limit_s, fire)
     timer.daemon = True

@@ -93,6 +93,7 @@ class HandlerCall:
         self.is_async = registered.declaration.is_async
         self.function = running_to_end(registered.function, is_async=self.is_async)
         self.timeout_s = registered.declaration.timeout_s
+        self.time_limit = registered.time_limit
         self.batch = registered.declaration.batch
         self.is_plain = not (self.is_async or registered.wants_context or self.timeout_s is not None)
         self.sampler = TimingSampler()
@@ -300,9 +301,9 @@ def describe_failure(
     if mismatch is not None:
         # `MISFIT` makes the retry policy try again, because another version of the handler may accept the arguments.
         return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))
-    if why is TimeLimitExceeded:
-        limit_s = call.timeout_s if call is not None else None
-        text = f"handler {name!r} ran longer than its timeout_s of {limit_s}"
+    if why is not None and issubclass(why, TimeLimitExceeded):
+        limit = "timeout_s" if call is None else f"{call.time_limit.option} of {call.timeout_s}"
+        text = f"handler {name!r} ran longer than its {limit}"
         return Status.TIMED_OUT, text, _trace(error), None
     if why is TaskCancelled:
         return Status.CANCELLED, f"the task of handler {name!r} was cancelled", _trace(error), None

@@ -18,7 +18,8 @@ from functools import partial
 from itertools import starmap
 from typing import Any
 
-from quorate.executor.encoding.payload import DEPTH_MAX, PAYLOAD_BYTES_MAX
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
+from quorate.executor.encoding.plain_values import DEPTH_MAX
 
 # Only these iterators are consumed. Reading others, such as a database cursor or a file, could fail a task whose work
 # is complete.

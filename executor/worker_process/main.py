@@ -24,7 +24,7 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from types import FrameType
 from typing import Any
 
@@ -51,6 +51,7 @@ from quorate.executor.worker_process.reporting.task_lines import TaskLines
 from quorate.executor.worker_process.reporting.task_log import TaskLog
 from quorate.executor.worker_process.services import WorkerServices
 from quorate.executor.worker_process.side_thread import SideThread
+from quorate.executor.worker_process.task_programs import TaskPrograms
 
 LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
 
@@ -66,10 +67,14 @@ def main(spec: WorkerSpec) -> int:
         each.setblocking(True)
     table = SlotTable(mmap.mmap(spec.slots_fd, TABLE_BYTES))
     os.close(spec.slots_fd)
+    # numpy and PyTorch would otherwise start a thread for every core in every worker, and those slow each other down.
+    os.environ.setdefault("OMP_NUM_THREADS", str(spec.cores))
     output = Output(None if spec.log is None else TaskLines(spec.log))
     output.install()
+    programs = TaskPrograms(output)
+    programs.install()
     task_log, failures = TaskLog(output), FailureReports(output)
-    side_thread = SideThread(control, failures.report)
+    side_thread = SideThread(control, failures.report, output, programs)
     try:
         handlers = load(spec.source)
         task_log.install()
@@ -82,11 +87,15 @@ def main(spec: WorkerSpec) -> int:
             side_thread=side_thread,
             leases=LeaseWatch(table),
             fork_guard=ForkGuard((data, control), on_fork=task_log.after_fork),
+            programs=programs,
         )
         form = _form(spec, services)
         # Async hooks run in the same event loop as the handlers. A threaded worker has none, so each gets a new loop.
         run_awaitable = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for
-        _run_start_hooks(run_awaitable)
+        setup = handlers[spec.handler].setup if spec.handler in handlers else None
+        _run_start_hooks([*start_hooks(), *filter(None, [setup])], run_awaitable)
+        if isinstance(form, LoopForm):
+            form.check_loop()
         close_connections()  # any Django database connections that the imports or hooks opened
         task_log.install()  # again, because the hooks may have configured logging
     except HandlerLoadError as error:
@@ -114,8 +123,8 @@ def _form(spec: WorkerSpec, services: WorkerServices) -> ProcessForm | ThreadsFo
             return LoopForm(services, slots=spec.slots)
 
 
-def _run_start_hooks(wait_for: Callable[[Any], object]) -> None:
-    for hook in start_hooks():
+def _run_start_hooks(hooks: Iterable[Callable[[], object]], wait_for: Callable[[Any], object]) -> None:
+    for hook in hooks:
         try:
             result = hook()
             if inspect.isawaitable(result):

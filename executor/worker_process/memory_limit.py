@@ -8,10 +8,11 @@ Polling counts only memory that is in use, but a worker can exceed the limit by 
 from __future__ import annotations
 
 import contextlib
-import mmap
 import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
+
+from quorate.executor.worker_process.process_tree import resident_bytes
 
 CHECK_S = 0.025  # interval between checks; a thread fills about 50 MB of new pages in this time
 SUBPROCESSES_S = 0.25  # interval between scans for subprocesses, which cost much more
@@ -27,7 +28,7 @@ class MemoryWatch:
 
     def measure(self, workers: Collection[int], now: float) -> dict[int, int]:
         """Return the bytes in use by worker pid. Subprocesses are included only every `SUBPROCESSES_S`."""
-        used = {pid: _resident_bytes(pid) for pid in workers}
+        used = {pid: resident_bytes(pid) for pid in workers}
         if workers and now >= self._next_scan_s:
             self._next_scan_s = now + SUBPROCESSES_S
             worker_of = dict(_subprocesses(workers))
@@ -42,16 +43,6 @@ def prefer_as_oom_victim(pid: int) -> None:
     """Ask the kernel to kill this worker rather than its node if they run out of memory together."""
     with contextlib.suppress(OSError):
         Path(f"/proc/{pid}/oom_score_adj").write_text(OOM_SCORE_MAX)
-
-
-def _resident_bytes(pid: int) -> int:
-    """Return a process's resident memory without shared and file-backed pages, such as a mapped model."""
-    try:
-        with open(f"/proc/{pid}/statm", "rb", buffering=0) as statm:
-            _, resident, shared, *_ = map(int, statm.read().split())
-    except (OSError, ValueError):
-        return 0
-    return (resident - shared) * mmap.PAGESIZE
 
 
 def _subprocesses(workers: Collection[int]) -> Iterator[tuple[int, int]]:

@@ -21,6 +21,7 @@ from quorate.executor.worker_process.lease_watch import LeaseWatch
 from quorate.executor.worker_process.reporting.output import Output
 from quorate.executor.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.worker_process.side_thread import SideThread
+from quorate.executor.worker_process.task_programs import TaskPrograms
 
 IMPORT_S = 60.0  # how long importing a submitted function may take before it counts toward the task's run time
 
@@ -39,6 +40,7 @@ class WorkerServices:
         side_thread: The thread that receives the node's commands and sends heartbeats.
         leases: Ends the process if a task outlives its lease, the node's time-limited right to run it.
         fork_guard: Detects that a handler has forked this process.
+        programs: Kills the programs of an interrupted task.
     """
 
     data_socket: socket.socket
@@ -49,6 +51,7 @@ class WorkerServices:
     side_thread: SideThread
     leases: LeaseWatch
     fork_guard: ForkGuard
+    programs: TaskPrograms
 
     def receive(self) -> Iterator[NumberedTasks]:
         """Yield batches of tasks until the node closes the socket or `drain` is called."""

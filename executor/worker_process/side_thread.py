@@ -21,9 +21,11 @@ from typing import Protocol
 from quorate.executor.errors import TaskDied, TaskTimedOut
 from quorate.executor.failure import Failure
 from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader, Message, encode_frame
-from quorate.executor.worker_process.reporting.meter import rss_bytes
+from quorate.executor.worker_process.process_tree import TreeMeter, resident_bytes
+from quorate.executor.worker_process.reporting.output import Output
 from quorate.executor.worker_process.reporting.progress_reports import ProgressReports
 from quorate.executor.worker_process.reporting.thread_clocks import ThreadClocks
+from quorate.executor.worker_process.task_programs import TaskPrograms
 
 BEAT_EVERY_S = 0.5
 PROBE_S = 0.001  # the length of the sleep in `_probe`
@@ -57,10 +59,14 @@ class SideThread:
     Before each heartbeat, the thread *probes* the contention for the GIL: it sleeps briefly, and measures how late it
     wakes up. `probe_s` is the last such delay, without the time spent waiting for a CPU core.
 
-    `failed` is called when the node reports that the process of a task has died. It must not block.
+    `failed` is called when the node reports that the process of a task has died. It must not block. The `output` of
+    running tasks is sent with the heartbeats.
     """
 
-    def __init__(self, control: socket.socket, failed: Callable[[Failure], None]) -> None:
+    def __init__(
+        self, control: socket.socket, failed: Callable[[Failure], None], output: Output, programs: TaskPrograms
+    ) -> None:
+        self._output, self._programs = output, programs
         self.reports = ProgressReports(self.wake, time.monotonic)
         self.probe_s = 0.0
         self._control, self._failed = control, failed
@@ -113,7 +119,7 @@ class SideThread:
         poller = select.poll()
         poller.register(self._control, select.POLLIN)
         poller.register(self._wakeup, select.POLLIN)
-        reader, clocks = FrameReader(), ThreadClocks()
+        reader, clocks, tree = FrameReader(), ThreadClocks(), TreeMeter(self._programs.starter)
         next_beat_s = next_tick_s = time.monotonic() + BEAT_EVERY_S
         while True:
             wait_s = max(0.0, min(next_beat_s, next_tick_s) - time.monotonic())
@@ -137,7 +143,10 @@ class SideThread:
                 next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
                 if now_s >= next_beat_s:
                     self._probe(clocks)
-                    self._messages.append(["beat", rss_bytes(), self.probe_s, form.blocking_task, form.abandoned])
+                    own = resident_bytes(os.getpid()), self.probe_s, form.blocking_task, form.abandoned
+                    self._messages.append(["beat", *own, *tree.read()])
+                    if texts := self._output.unfinished():
+                        self._messages.append(["output", texts])
                     next_beat_s = now_s + BEAT_EVERY_S
             else:  # the handlers are still loading
                 next_beat_s = next_tick_s = now_s + BEAT_EVERY_S

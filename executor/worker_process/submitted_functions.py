@@ -14,6 +14,7 @@ import sys
 import threading
 from types import ModuleType
 
+from quorate.executor.annotations import signature_of
 from quorate.executor.errors import HandlerLoadError, TaskCancelled, TimeLimitExceeded
 from quorate.executor.handlers.declaration import NAME_CHARS_MAX, Handler
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
@@ -54,7 +55,7 @@ class SubmittedFunctions:
         matches = (each for each in registered().values() if qualified_name(each.function) == qualified_name(target))
         declared = next(matches, None)
         try:
-            signature = inspect.signature(target)
+            signature = signature_of(target)
         except (ValueError, TypeError):
             signature = None
         return RegisteredHandler(

@@ -35,7 +35,7 @@ class TaskContext:
         self._context: Context | None = None
 
     def make(self) -> Context:
-        _, key, attempt, handler, _, kind, *_, answered, trace, metadata = self.fields
+        _, key, attempt, handler, _, kind, *_, answered, trace, metadata, _ = self.fields
         self._context = Context(
             key=key,
             attempt=attempt,

@@ -42,7 +42,7 @@ def traced_batch(call: HandlerCall, tasks: Sequence[Sequence[Any]]) -> Callable[
 
 
 def _span(task: Sequence[Any]) -> AbstractContextManager[object]:
-    _, key, attempt, name, *_, trace, _ = task
+    _, key, attempt, name, *_, trace, _, _ = task
     # The task may be a *check*, which verifies whether a handler's effect has happened. `checked` names that handler.
     checked = checked_handler(name)
     return traces.run_span(

@@ -55,10 +55,10 @@ def copy_source(target: Path, edits: tuple[Edit, ...]) -> None:
         edit.apply(target)
 
 
-_CLASSIFIER = "cluster/engine/life/record_classifier.py"
+_CLASSIFIER = "cluster/node/lifecycle/record_classifier.py"
 _NO_CLAIMS = (
-    Edit(_CLASSIFIER, "{each.guarantee is Guarantee.AT_LEAST_ONCE for each in terms.values()}", "{True}"),
-    Edit(_CLASSIFIER, "is_first_run and not (records.must_claim or is_suspect or key in claims)", "not envelope.after"),
+    Edit(_CLASSIFIER, "records.must_claim or each.guarantee is not Guarantee.AT_LEAST_ONCE", "False"),
+    Edit(_CLASSIFIER, "disposal is None and not may_skip_claim", "envelope.after > 0"),
 )
 _SYNC = """        if not self.unsynced and self._broken is None:
             return
@@ -95,7 +95,7 @@ MUTANTS: dict[str, Mutant] = {
                 "return until_s >= 0",
             ),
             Edit(
-                "cluster/engine/life/node_events.py",
+                "cluster/node/lifecycle/node_events.py",
                 "is_unsafe = task.session != store.session or not store.is_leased",
                 "is_unsafe = False",
             ),
@@ -120,21 +120,22 @@ MUTANTS: dict[str, Mutant] = {
     "A delayed record is completed as soon as it is read": Mutant(
         (
             Edit(
-                "cluster/engine/delay/delay_flow.py",
+                "cluster/node/delays/delay_flow.py",
                 "        self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))\n",
                 "        self._heap.push(delayed.due_ms, _Waiting(record, delayed), len(record.value))\n        self._complete(record)\n",
             ),
         )
     ),
     "Ordered tasks do not wait for their turn": Mutant(
-        (Edit("cluster/engine/dispatch/ordering.py", "if records is None or not queue.ordered:", "if True:"),)
+        (Edit("cluster/node/dispatch/ordering.py", "if records is None or not queue.ordered:", "if True:"),)
+    ),
+    "The retry of a dead task is checked only under its new key": Mutant(
+        (Edit("cluster/node/lifecycle/steps.py", "(*task.record.retry_of, task.key), None", "(task.key,), None"),)
     ),
     "A delay ends one second early": Mutant(
         (
             Edit(
-                "cluster/engine/delay/delay_flow.py",
-                "self._heap.pop(now_ms, max(",
-                "self._heap.pop(now_ms + 1000, max(",
+                "cluster/node/delays/delay_flow.py", "self._heap.pop(now_ms, max(", "self._heap.pop(now_ms + 1000, max("
             ),
         )
     ),

@@ -10,8 +10,8 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 
-from quorate.cluster.engine.delay.delay_flow import DelayFlow, Routes
-from quorate.cluster.engine.delay.delay_instructions import (
+from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
+from quorate.cluster.node.delays.delay_instructions import (
     Instruction,
     Move,
     MovingRecord,
@@ -21,7 +21,7 @@ from quorate.cluster.engine.delay.delay_instructions import (
     TierPartition,
     TierRecord,
 )
-from quorate.cluster.engine.delay.due_heap import DueHeap
+from quorate.cluster.node.delays.due_heap import DueHeap
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.formats.log_record import header_of

@@ -6,7 +6,7 @@ import sys
 from functools import partial
 
 from tests.dispatch.mutants import MUTANTS
-from tests.dispatch.world import Result, play_seed
+from tests.dispatch.run import Result, play_seed
 from tests.seeds import played, report_results, seed_options
 
 

@@ -2,22 +2,46 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
+from quorate.cluster.node.lifecycle import suspects
+from quorate.cluster.node.lifecycle.events import ClaimAnswered, Event, FailAnswered, MarkAnswered, ReleaseAnswered
+from quorate.cluster.node.lifecycle.instructions import Instruction
+from quorate.cluster.node.lifecycle.instructions import Run as RunTasks
+from quorate.cluster.node.lifecycle.suspects import probation_s
+from quorate.cluster.node.retries.retry_record import suspicion_of
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, decode_key
 from quorate.cluster.values.log.log_events import Progress
-from quorate.consensus import ClaimState, Outcome
-from tests.dispatch.scenario import GARBAGE, LIMITED, ONCE, POISON, PURGED, TENANT_LIMIT
+from quorate.cluster.values.task import Cancellation, CancelState
+from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
+from quorate.executor import Guarantee, Task
+from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, POISON, PURGED, RENAMED, TENANT_LIMIT
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
-POISON_RUNS_MAX = 5
+CLEARING_S = 2.0
+DEATHS_MAX = 3  # the default of the retry policy
 
 
 class Violation(Exception):
     """An invariant does not hold."""
+
+
+class Run(NamedTuple):
+    """`lease` is 0 if the run started without a claim."""
+
+    key: int
+    node: Node
+    lease: int
+
+    def __repr__(self) -> str:
+        return f"key {self.key} on {self.node.name}"
 
 
 class Invariants:
@@ -26,16 +50,82 @@ class Invariants:
     def __init__(self, world: World) -> None:
         self._world = world
         self.starts: Counter[int] = Counter()
-        self.failures: Counter[int] = Counter()
+        self.failures: Counter[int] = Counter()  # runs that did not succeed, for any reason but their node's death
+        self.own_failures: Counter[int] = Counter()  # those of them that the task caused while it ran alone
+        self.interruptions: Counter[int] = Counter()  # sessions that closed with a claim on the key
+        self._marks: Counter[int] = Counter()
+        self._kills: Counter[int] = Counter()
+        self._interrupted: dict[int, set[Node]] = {}  # the nodes that have stopped a run because of a cancellation
+        self.runs: list[Run] = []
+        self._attempts: set[tuple[int, int]] = set()
+        self._barred: dict[int, set[int]] = {}  # the sessions that have acknowledged a successful cancellation
+        self.cancelled: set[int] = set()
         self.effects: Counter[int] = Counter()
         self.submitted: dict[int, float] = {}  # when the submits of ordered tasks began
         self.acknowledged: dict[int, float] = {}
         self.checks: Counter[str] = Counter()
         self.has_faults = not world.scenario.is_connected
 
+    def must_fail(self, key: int) -> bool:
+        return self.own_failures[key] < self._world.submits[key].failures
+
+    def guarantee(self, key: int) -> Guarantee:
+        submit, handlers = self._world.submits[key], self._world.handlers
+        return handlers.get(submit.handler, handlers[PLAIN]).promises(
+            wanted=Guarantee(submit.guarantee) if submit.guarantee else None
+        )
+
+    def handled(self, node: Node, event: Event, instructions: Sequence[Instruction]) -> None:
+        """Count the ledger's answers, and check what `TaskLife` has made of an event."""
+        match event:
+            case ClaimAnswered():
+                self.checks.update(f"claim {answer.kind.name}" for answer in event.answers)
+            case FailAnswered() | ReleaseAnswered():
+                self.checks["claim not own"] += not all(event.owns)
+            case MarkAnswered():
+                for key, answer in zip(event.keys, event.answers, strict=True):
+                    self.checks[f"mark {answer.name}"] += 1
+                    self._marks[key] += answer in (ExecuteAnswer.NEW, ExecuteAnswer.LATE)
+                    if self._marks[key] > 1:
+                        raise Violation(f"marked twice: key {key}")
+        for task in (task for each in instructions if isinstance(each, RunTasks) for task in each.tasks):
+            if task.key in node.life._store.cancelling:
+                raise Violation(f"cancelled task offered: key {task.key} on {node.name}")
+
+    def called(self, node: Node, tasks: Sequence[Task]) -> None:
+        """Check one call of a handler."""
+        world, declared = self._world, self._world.handlers[tasks[0].handler]
+        self.checks["calls"] += 1
+        self.checks["batches"] += len(tasks) > 1
+        if self.checks["calls"] > world.scenario.calls_max or world.now > world.scenario.called_by_s:
+            raise Violation(f"too slow: call {self.checks['calls']} has {len(tasks)} tasks of {declared.name}")
+        if len(tasks) > (declared.batch.size if declared.batch else 1):
+            raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
+        for task in tasks:
+            self._check_claim(task)
+            self.runs.append(Run(task.key, node, task.lease))
+            self.started(node, task.key, node.flow.envelope(task.key).after)
+
+    def _check_claim(self, task: Task) -> None:
+        if not task.lease:
+            return
+        if any(run.key == task.key and run.lease for run in self.runs):
+            raise Violation(f"two claimed runs: key {task.key}")
+        if (task.key, task.attempt) in self._attempts:
+            raise Violation(f"attempt started twice: key {task.key}, attempt {task.attempt}")
+        self._attempts.add((task.key, task.attempt))
+
+    def ended(self, node: Node, task: Task, *, has_failed: bool) -> None:
+        self.runs.remove(Run(task.key, node, task.lease))
+        self.failures[task.key] += has_failed
+        if node.is_alive and task.key in node.flow._tasks._cancels._cancelled:
+            self._interrupted.setdefault(task.key, set()).add(node)
+
     def started(self, node: Node, key: int, after: int) -> None:
         world, submit = self._world, self._world.submits[key]
         self.starts[key] += 1
+        if self.starts[key] > 1 and self.guarantee(key) is Guarantee.AT_MOST_ONCE:
+            raise Violation(f"at-most-once task started twice: key {key}")
         if not self.has_faults and self.starts[key] > self.failures[key] + 1:
             raise Violation(f"started twice: key {key} on {node.name}, without any fault")
         claim = world.ledger.machine.claims.get(key)
@@ -44,10 +134,12 @@ class Invariants:
         )
         if has_failed and world.scenario.is_connected:
             raise Violation(f"failed attempt ran again: key {key}, after {after}, {claim}")
+        if node.keys.session in self._barred.get(key, ()):
+            raise Violation(f"cancelled task started: key {key} on {node.name}")
         if submit.handler == PURGED:
             raise Violation(f"paused task started: key {key}")
-        if submit.handler == POISON and self.starts[key] > POISON_RUNS_MAX:
-            raise Violation(f"deaths not counted: key {key} has killed {POISON_RUNS_MAX} nodes")
+        if (suspicion := node.life.record(key).suspicion).group and world.scenario.has_only_poison:
+            world.after(probation_s(suspicion) + CLEARING_S, partial(self._check_cleared, self.runs[-1]), node)
         if self.starts[key] == 1 and world.now - submit.at_s > submit.prompt_s:
             raise Violation(f"started late: key {key} of {submit.handler} after {world.now - submit.at_s:.2f} s")
         if submit.handler == LIMITED:
@@ -57,9 +149,23 @@ class Invariants:
         if submit.order:
             self._check_order(key, submit.order)
 
+    def _check_cleared(self, run: Run) -> None:
+        if any(each is run for each in self.runs) and run.key in run.node.life._store.probation.admitted:
+            raise Violation(f"never cleared: {run} has survived its probation, and holds back other suspects")
+
+    def killed_its_node(self, key: int) -> None:
+        """Check the number of deaths against the rule in docs/operate/dead-letter-queue.md."""
+        submits = self._world.submits
+        self._kills[key] += 1
+        self.checks["poison"] += 1
+        halvings = math.floor(math.log2(sum(submit.handler != BLOCKED for submit in submits.values())))
+        longer_probations = max(0, math.ceil(math.log(submits[key].run_s / suspects.PROBATION_S, 4)))
+        if self._kills[key] > 4 + halvings + longer_probations + (longer_probations > 0):
+            raise Violation(f"deaths not counted: key {key} has killed {self._kills[key]} nodes")
+
     def _check_order(self, key: int, order: int) -> None:
         world = self._world
-        for other in (other for node in world.living() for other in node.workers.running):
+        for other, _, _ in self.runs:
             if other != key and world.submits[other].order == order:
                 raise Violation(f"out of order: key {key} runs beside {other}")
         for other, at_s in self.acknowledged.items():
@@ -68,10 +174,42 @@ class Invariants:
                 if not self.is_finished(other):
                     raise Violation(f"out of order: key {key} started before {other} had finished")
 
+    def has_taken_effect(self, key: int) -> bool:
+        """Return whether the task has had its effect, or one of the dead tasks that it retries."""
+        return any(self.effects[each] for each in (key, *self._world.submits[key].retry_of))
+
     def took_effect(self, key: int) -> None:
-        self.effects[key] += 1
-        if self._world.submits[key].handler == ONCE and self.effects[key] > 1:
+        if self.guarantee(key) is Guarantee.EXACTLY_ONCE and self.has_taken_effect(key):
             raise Violation(f"exactly-once effect repeated: key {key}")
+        self.effects[key] += 1
+
+    def stored(self, key: int, envelope: Envelope) -> None:
+        if envelope.after and (deaths := suspicion_of(envelope.options).deaths):
+            self.checks["suspect"] += 1
+            if deaths > self.interruptions[key]:
+                raise Violation(f"death guessed: key {key} is charged with {deaths} of {self.interruptions[key]}")
+
+    def retries(self, key: int, waiting: Sequence[int]) -> None:
+        """Check the retry of a dead task. `waiting` has those that were not retried yet, in the order of their death."""
+        submits = self._world.submits
+        self.checks["dead task retried"] += 1
+        if submits[key].order and key != next(each for each in waiting if submits[each].order == submits[key].order):
+            raise Violation(f"out of order: key {key} is retried before a task that died earlier")
+
+    def answered(self, answer: Cancellation, *, is_marked_by_caller: bool, heard: set[int]) -> None:
+        """Check the answer to a cancellation, which the sessions `heard` have acknowledged."""
+        self.checks[f"told {answer.state.value}"] += 1
+        if answer.state is not CancelState.CANCELLED:
+            return
+        self._barred[answer.key] = heard
+        stopped = [node for node in self._interrupted.pop(answer.key, ()) if node.keys.session in heard]
+        if stopped and answer.node is None and not self.has_faults:
+            raise Violation(f"start not reported: key {answer.key} had started on {stopped[0].name}")
+        for run in self.runs:
+            # A node that marks a task cannot know of a run without a claim on another node.
+            is_known = run.lease or is_marked_by_caller or not self.has_faults
+            if run.key == answer.key and run.node.keys.session in heard and is_known:
+                raise Violation(f"cancelled task runs: {run}")
 
     def reported(self, progress: Progress) -> None:
         """Check that each record that is reported as finished has a mark or a stored successor."""
@@ -85,9 +223,16 @@ class Invariants:
             )
             if is_reported:
                 has_successor = kafka.latest_after[key] > after or partition.last_offset[key, after] > offset
-                if not (has_successor or self.is_finished(key)):
+                if not (has_successor or self.is_finished(key) or self._is_superseded(key, after)):
                     raise Violation(f"committed too early: key {key} at offset {offset} of {progress.partition}")
                 del partition.unfinished[offset]
+
+    def _is_superseded(self, key: int, after: int) -> bool:
+        """Return whether a retry is stale because an earlier record, which Kafka still has, was claimed again."""
+        kafka, claim = self._world.kafka, self._world.ledger.machine.claims.get(key)
+        kept = {name for each in kafka.partitions for name in each.unfinished.values()}
+        kept |= {(decode_key(raw_key), decode_envelope(value).after) for raw_key, _, value in kafka.tier.values()}
+        return claim is not None and claim.after < after < claim.attempt and (key, claim.after) in kept
 
     def is_finished(self, key: int) -> bool:
         if self._world.submits[key].handler == GARBAGE:
@@ -96,12 +241,44 @@ class Invariants:
 
     def check_outcomes(self) -> None:
         for key, submit in self._world.submits.items():
-            expected = {PURGED: Outcome.CANCELLED, POISON: Outcome.DEAD, GARBAGE: None}.get(
-                submit.handler, Outcome.DONE
-            )
-            expected = None if submit.last_step == "append" else expected
             outcome = self._world.ledger.machine.executed.outcome(key)
-            if outcome != expected or (outcome is Outcome.DONE and not self.effects[key]):
+            if outcome not in self._allowed_outcomes(key) or (
+                outcome is Outcome.DONE and not self.has_taken_effect(key)
+            ):
                 raise Violation(
                     f"wrong outcome: key {key} of {submit.handler} is {outcome}, {self.effects[key]} effects"
                 )
+            may_be_checked = self.has_faults or self.failures[key] or submit.retry_of  # a check gives no result
+            is_checked = self.guarantee(key) is Guarantee.EXACTLY_ONCE and may_be_checked
+            if (
+                outcome is Outcome.DONE
+                and submit.has_result
+                and not is_checked
+                and key not in self._world.kafka.results
+            ):
+                raise Violation(f"result lost: key {key}")
+
+    def _allowed_outcomes(self, key: int) -> set[Outcome | None]:
+        world, submit = self._world, self._world.submits[key]
+        if submit.handler == GARBAGE or submit.last_step == "append":
+            return {None}
+        allowed: set[Outcome | None] = {
+            {PURGED: Outcome.CANCELLED, POISON: Outcome.DEAD}.get(submit.handler, Outcome.DONE)
+        }
+        retry = world.handlers.get(submit.handler, world.handlers[PLAIN]).retry
+        is_at_most_once = self.guarantee(key) is Guarantee.AT_MOST_ONCE
+        attempts = 1 if retry is None or is_at_most_once else min(3, retry.max_attempts)  # three for worker crashes
+        is_unlucky = self.interruptions[key] >= DEATHS_MAX and not world.scenario.has_only_poison
+        if self.failures[key] >= attempts or is_unlucky:
+            allowed.add(Outcome.DEAD)
+        if submit.handler == RENAMED and self.interruptions[key]:  # the lost attempt may have been under the old name
+            allowed |= {Outcome.DEAD, Outcome.ABANDONED}
+        if key in self.cancelled:
+            allowed.add(Outcome.CANCELLED)
+        if submit.expires_s:
+            allowed |= {Outcome.EXPIRED, Outcome.DEAD} if self.starts[key] or self.has_faults else {Outcome.EXPIRED}
+        # A task that a fault catches between its claim and its start is abandoned, but not one whose batch is filling.
+        batch = world.handlers.get(submit.handler, world.handlers[PLAIN]).batch
+        if is_at_most_once and (self.starts[key] or (self.has_faults and not (batch and batch.wait_s > 1))):
+            allowed.add(Outcome.ABANDONED)
+        return allowed

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING
 
-from quorate.cluster.engine.life.retry_record import with_claim_required
+from quorate.cluster.node.retries.retry_record import with_claim_required
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Pointer, encode_checkpoint, find_checkpoint
 from quorate.cluster.values.formats.delayed_record import decode_delayed
@@ -32,7 +32,8 @@ from quorate.cluster.values.log.log_events import (
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
-from quorate.cluster.values.log.topics import DEFAULT_LANE, dead_topic, tasks_topic
+from quorate.cluster.values.log.topics import DEFAULT_LANE, dead_topic, results_topic, tasks_topic
+from tests.dispatch.sites import Moment
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
 
 PREFIX = "sim"
 TOPIC = tasks_topic(PREFIX)
+DEAD_PARTITIONS = 3
 Record = tuple[bytes, bytes]
 
 
@@ -67,32 +69,53 @@ class Partition:
 
 
 class Kafka:
-    """`tier` has the retries that are waiting, by offset, and `latest_after` each key's latest stored attempt."""
+    """`tier` has the retries that are waiting, by offset, and `latest_after` each key's latest stored attempt.
+
+    `dead` has the partition and the record of each key in the dead-letter topic, in the order of their first write.
+    """
 
     def __init__(self, world: World) -> None:
         self._world = world
         self.partitions = [Partition() for _ in range(world.scenario.partitions)]
         self.tier: dict[int, tuple[bytes, QueueId, bytes]] = {}
-        self.dead: set[int] = set()
+        self.dead: dict[int, tuple[int, bytes]] = {}
+        self.results: set[int] = set()
         self.latest_after: Counter[int] = Counter()
         self.numbers = count(1)
+        self.down_until_s = 0.0
+
+    @property
+    def is_down(self) -> bool:
+        return self._world.now < self.down_until_s
+
+    def when_up(self, request: Callable[[], None], node: Node | None = None) -> None:
+        """Serve a request now, or after the outage if the node that repeats it is still alive."""
+        if self.is_down:
+            self._world.at(self.down_until_s, partial(self.when_up, request, node), node)
+        else:
+            request()
 
     def number_of(self, key: bytes) -> int:
         return int(key.hex(), 16) % len(self.partitions)
 
     def store(self, topic: str, key: bytes, value: bytes, number: int | None = None) -> None:
         if topic == dead_topic(PREFIX):
-            self.dead.add(int(key.hex(), 16))
+            self.dead.setdefault(int(key.hex(), 16), (key[-1] % DEAD_PARTITIONS if number is None else number, value))
+        elif topic == results_topic(PREFIX):
+            self.results.add(decode_key(key))
         elif topic == TOPIC:
             partition, after = self.partitions[self.number_of(key) if number is None else number], 0
             with suppress(RecordError):
-                after = decode_envelope(decode_logged(topic, value)[1]).after
+                envelope = decode_envelope(decode_logged(topic, value)[1])
+                self._world.invariants.stored(decode_key(key), envelope)
+                after = envelope.after
             name, offset = (int(key.hex(), 16), after), len(partition.records)
             partition.unfinished[offset], partition.last_offset[name] = name, offset
             self.append(partition, key, value)
         else:
             _, priority, value = decode_delayed(value)
             envelope, offset = decode_envelope(value), next(self.numbers)
+            self._world.invariants.stored(decode_key(key), envelope)
             self.latest_after[decode_key(key)] = max(self.latest_after[decode_key(key)], envelope.after)
             self.tier[offset] = key, queue_of(envelope, priority, DEFAULT_LANE), value
             self.offer_later(offset)
@@ -109,7 +132,9 @@ class Kafka:
         key, queue, value = self.tier[offset]
         number = self.number_of(key)
         owner = next((node for node in self._world.living() if number in node.holdings.grants), None)
-        if owner is None:
+        if owner is not None:
+            self._world.reach(owner, Moment.DUE)
+        if owner is None or not owner.is_alive or self.is_down:
             self.offer_later(offset)
             return
         owner.delayer.offered.add(offset)
@@ -129,21 +154,26 @@ class Producer:
         def arrive() -> None:
             for key, value in records:
                 world.kafka.store(topic, key, value, number)
-            reason = "timed out" if world.chance.random() < 0.05 else None
-            answers = [(at, reason) for at in range(len(records))]
-            world.after(world.jitter(0.02), partial(answered, answers), self._node)
+            world.after(world.jitter(0.02), answer, self._node)
 
-        world.transmit(self._node, world.jitter(world.chance.choice((0.01, 0.01, 0.4))), arrive)
+        def answer() -> None:
+            reason = "timed out" if world.chance.random() < loss else None
+            answered([(at, reason) for at in range(len(records))])
+
+        loss = 0.5 if world.kafka.is_down else 0.05
+        delay_s = world.jitter(world.chance.choice((0.01, 0.01, 0.4)))
+        world.transmit(self._node, delay_s, partial(world.kafka.when_up, arrive, self._node))
 
 
 class Delayer:
     """`offered` has the offsets of the tier that the node's flow has not answered for."""
 
-    def __init__(self, world: World) -> None:
-        self._kafka = world.kafka
+    def __init__(self, world: World, node: Node) -> None:
+        self._world, self._node, self._kafka = world, node, world.kafka
         self.offered: set[int] = set()
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
+        self._world.reach_in_turn(self._node, Moment.LEAVING_TIER)
         for offset in offsets:
             self.offered.remove(offset)
             del self._kafka.tier[offset]
@@ -193,12 +223,14 @@ class Scanner:
     def poll_soon(self) -> None:
         if self._owned and not self._is_polling:
             self._is_polling = True
-            self._world.after(self._world.jitter(0.01), self._poll, self._node)
+            self._world.after(
+                self._world.jitter(0.01), partial(self._world.kafka.when_up, self._poll, self._node), self._node
+            )
 
     def reread(self, request: Reread) -> None:
         def answer() -> None:
             self._world.invariants.checks["reread"] += 1
-            has_failed = self._world.chance.random() < self._world.loss
+            has_failed = self._world.kafka.is_down or self._world.chance.random() < self._world.loss
             found = ([], request.first) if has_failed else self._partitions[request.partition].read(*request[3:])
             self._node.inbox.put(Fetched(request, *found))
 
@@ -238,9 +270,13 @@ class Scanner:
                 world.invariants.checks["handover"] += 1
                 self._node.inbox.put(Closed(each.id))
                 self._node.keep_soon()
+            if 0 < partition.committed == len(partition.records):
+                world.reach(self._node, Moment.ALL_COMMITTED)
 
         is_late = not is_last and world.chance.random() < 0.1
-        world.transmit(self._node, world.jitter(2.0 if is_late else 0.01), arrive)
+        world.transmit(
+            self._node, world.jitter(2.0 if is_late else 0.01), partial(world.kafka.when_up, arrive, self._node)
+        )
 
     def _open(self, number: int, grant: Grant) -> _Assignment:
         partition, checkpoint = self._partitions[number], None

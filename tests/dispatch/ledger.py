@@ -9,39 +9,73 @@ from itertools import count
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from quorate.cluster.engine.tables.partitions import PartitionsTable
-from quorate.cluster.engine.tables.task_order import OrderTable
-from quorate.consensus import operations
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable, evict_command
+from quorate.consensus import ConsensusError, OutcomeUnknown, operations
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.operations import Operation
 from tests.dispatch.invariants import Violation
+from tests.dispatch.sites import Moment
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
 LEADER = 1
-LEASE_S = 10.0
+LEASE_S, RENEW_S, LEASE_MARGIN_S = 5.0, 1.0, 1.0
+KEYS_MAX = 10_000
+AGAIN_S = 0.1
 
 
-def _machine(table: PartitionsTable, orders: OrderTable, keys: int) -> LedgerMachine:
-    machine = LedgerMachine([table, orders])
-    machine.blocks.next_key = keys + 1
+def _machine(table: PartitionsTable, orders: OrderTable, cancels: CancelsTable) -> LedgerMachine:
+    machine = LedgerMachine([table, orders, cancels])
+    machine.blocks.next_key = KEYS_MAX
     return machine
 
 
 class Ledger:
+    """The leader. `renewed_s` has the time of each open session's last renewal."""
+
     def __init__(self, world: World) -> None:
-        self._world, self.table, self.orders = world, PartitionsTable(), OrderTable()
-        self.machine = _machine(self.table, self.orders, len(world.submits))
+        self._world, self.table, self.orders, self.cancels = world, PartitionsTable(), OrderTable(), CancelsTable()
+        self.machine = _machine(self.table, self.orders, self.cancels)
         self.entries: list[bytes] = []
         self.proposers = count(LEADER + 1)
-        self.open(LEADER, "leader")
+        self.renewed_s: dict[int, float] = {}
+        self.elected_s = 0.0
+        self._sessions: dict[str, int] = {}
+        self.append([Opcode.OPEN_SESSION, "leader", 1])
 
     def open(self, proposer: int, name: str) -> int:
-        return int(self.append([Opcode.OPEN_SESSION, name, self.machine.sessions.next_nonce(name)], proposer)[0])
+        self.close(self._sessions.get(name, 0))
+        [session] = self.append([Opcode.OPEN_SESSION, name, self.machine.sessions.next_nonce(name)], proposer)
+        self._sessions[name], self.renewed_s[session] = session, self._world.now
+        return int(session)
+
+    def close(self, session: int) -> None:
+        if self.renewed_s.pop(session, None) is not None:
+            self._world.trace(f"session {session} is closed")
+            claims = [each for each in self.machine.claims.all() if each.session == session and each.standing()]
+            self._world.invariants.interruptions.update(claim.key for claim in claims)
+            self.append([Opcode.CLOSE_SESSION, session])
+            self.append(evict_command([session]))
+
+    def elect(self, at_s: float) -> None:
+        """Be without a leader until `at_s`. The new leader gives every session a full lease."""
+        self.elected_s = max(self.elected_s, at_s)
+        self.renewed_s = dict.fromkeys(self.renewed_s, self.elected_s)
+
+    def close_expired(self) -> None:
+        for session, at_s in list(self.renewed_s.items()):
+            if self._world.now - at_s > LEASE_S + LEASE_MARGIN_S:
+                self._world.invariants.checks["lease expired"] += 1
+                self.close(session)
+
+    def decide(self, operation: Operation[Any]) -> Any:
+        return operation.read(self.append(operation.command(0))[0])
 
     def append(self, command: list[Any], proposer: int = LEADER) -> Any:
         """Commit a command and return its answers."""
@@ -53,24 +87,25 @@ class Ledger:
 
 
 class Replica(KeyReads):
-    """A node's `KeyService`. A call is answered once this replica has applied its entry.
-
-    Leases are not simulated, because only the session of a dead node is ever closed. `tests/claims` covers them.
-    """
+    """A node's `KeyService`. A call is answered once this replica has applied its entry, unless the answer is lost."""
 
     def __init__(self, world: World, node: Node) -> None:
         self._world, self._node, self.table, self.orders = world, node, PartitionsTable(), OrderTable()
-        self._machine = _machine(self.table, self.orders, len(world.submits))
+        self.cancels = CancelsTable()
+        self._machine = _machine(self.table, self.orders, self.cancels)
         self._raft = SimpleNamespace(ledger=self._machine)  # type: ignore[assignment]
         self._proposer = next(world.ledger.proposers)
         self.session = world.ledger.open(self._proposer, node.name)
+        self._until_s = world.now + LEASE_S
+        self._lost_answers: list[Any] = []
         self._answers: dict[int, Callable[[], None]] = {}
         self._arrival_s: dict[str, float] = {}
         self._applied, self._is_following = 0, False
         self._apply()
+        world.after(RENEW_S, self._renew, node)
 
     def lease(self) -> tuple[int, float]:
-        return self.session, self._world.now + LEASE_S
+        return self.session, self._until_s
 
     def linked(self) -> list[str]:  # type: ignore[override]
         return [node.name for node in self._world.living() if node is not self._node and not node.is_cut]
@@ -92,9 +127,22 @@ class Replica(KeyReads):
         return self.propose(operations.fail(pairs))
 
     def execute_future(self, keys: Sequence[Any], *, outcome: str) -> Future[Any]:
-        return self.propose(operations.execute(keys, outcome))
+        future = self.propose(operations.execute(keys, outcome))
+        self._world.reach_in_turn(self._node, Moment.MARK_SENT)
+        return future
 
-    def command_future(self, fields: Sequence[Any]) -> Future[Any]:
+    def doubt_future(self, keys: Sequence[int], why: str) -> Future[Any]:
+        return self.propose(operations.doubt(keys, why))
+
+    def repeat_future(self, call_id: str) -> Future[Any]:
+        future = Future[Any]()
+        future.set_result(self._lost_answers[int(call_id)])
+        return future
+
+    def bind_future(self, value: str, key: int, until_ms: int) -> Future[Any]:
+        return self.propose(operations.bind(value, key, until_ms))
+
+    def command_future(self, fields: Sequence[Any], timeout_s: float = 0.0) -> Future[Any]:
         return self.propose(operations.command(fields))
 
     def propose(self, operation: Operation[Any]) -> Future[Any]:
@@ -103,16 +151,61 @@ class Replica(KeyReads):
         world.trace(f"{node.name} proposes {operation.command(self.session)}")
 
         def arrive() -> None:
-            if node.is_cut:
-                world.after(0.1, arrive, node)
-                return
             answers = world.ledger.append(operation.command(self.session), self._proposer)
-            if node.is_alive and (answers is None or isinstance(answers[0], dict)):
+            if not node.is_alive:
+                return
+            if not isinstance(answers[0], dict):
+                self._once_applied(partial(self._answer, future, operation.read(answers[0])))
+            elif "is closed" not in answers[0]["refused"]:
                 raise Violation(f"the ledger refused a command of {node.name}: {answers}")
-            self._answers[len(world.ledger.entries)] = lambda: future.set_result(operation.read(answers[0]))
+            elif operation.needs_session:
+                world.after(AGAIN_S, partial(self._send_to_leader, arrive), node)
+            else:
+                self._once_applied(partial(future.set_exception, ConsensusError(answers[0]["refused"])))
 
-        world.transmit(node, world.ledger_delay_s(), arrive)
+        self._send_to_leader(arrive)
         return future
+
+    def _send_to_leader(self, arrive: Callable[[], None]) -> None:
+        def deliver() -> None:
+            if self._node.is_cut or self._world.now < self._world.ledger.elected_s:
+                self._world.after(AGAIN_S, deliver, self._node)
+            else:
+                arrive()
+
+        self._world.transmit(self._node, self._world.ledger_delay_s(), deliver)
+
+    def _once_applied(self, action: Callable[[], None]) -> None:
+        self._answers[len(self._world.ledger.entries)] = action
+
+    def _answer(self, future: Future[Any], answer: Any) -> None:
+        """Answer a call, or time out. The call can then be repeated, unless the ledger has forgotten it."""
+        chance = self._world.chance
+        if chance.random() < self._world.loss:
+            self._world.invariants.checks["answer lost"] += 1
+            self._lost_answers.append(answer)
+            future.set_exception(OutcomeUnknown("timed out", chance.choice((None, str(len(self._lost_answers) - 1)))))
+        else:
+            future.set_result(answer)
+
+    def _renew(self) -> None:
+        """Renew the lease, or open a new session if the leader has closed this one."""
+        world, ledger, sent_s = self._world, self._world.ledger, self._world.now
+
+        def renewed(session: int) -> None:
+            self.session, self._until_s = session, sent_s + LEASE_S
+            self._node.inbox.wake()
+            world.after(RENEW_S if sent_s > world.now - RENEW_S else 0.0, self._renew, self._node)
+
+        def arrive() -> None:
+            if not self._node.is_alive:
+                return
+            session = self.session if self.session in ledger.renewed_s else ledger.open(self._proposer, self._node.name)
+            ledger.renewed_s[session] = world.now
+            ledger.append([Opcode.RENEW, session], self._proposer)
+            self._once_applied(partial(renewed, session))
+
+        self._send_to_leader(arrive)
 
     def follow(self) -> None:
         """Apply the new entries after the lag."""
@@ -122,7 +215,7 @@ class Replica(KeyReads):
 
     def _apply(self) -> None:
         if self._node.is_cut:
-            self._world.after(0.1, self._apply, self._node)
+            self._world.after(AGAIN_S, self._apply, self._node)
             return
         self._is_following = False
         for entry in self._world.ledger.entries[self._applied :]:

@@ -2,36 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
-from quorate.cluster.engine.dispatch import lender, ordering, tenant_limits, upkeep
-from quorate.cluster.engine.dispatch.index import Index
-from quorate.cluster.engine.dispatch.instructions import Copy, Instruction
-from quorate.cluster.engine.dispatch.ordering import Ordering
-from quorate.cluster.engine.dispatch.partition import Partition
-from quorate.cluster.engine.dispatch.sweep import Sweep
-from quorate.cluster.engine.dispatch.task_queues import TaskQueues
-from quorate.cluster.engine.life.record_classifier import RecordClassifier
-from quorate.cluster.engine.tables.key_list import KeyList
-from quorate.cluster.engine.tables.task_order import confirm
+from quorate.cluster.node.dispatch import filling, lender, order_confirmation, upkeep
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.instructions import Copy, Instruction
+from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.partition import Partition
+from quorate.cluster.node.dispatch.sweep import Sweep
+from quorate.cluster.node.dispatch.task_queues import TaskQueues
+from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
+from quorate.cluster.node.limits import tenant_limits
+from quorate.cluster.node.ordering.key_list import KeyList
+from quorate.cluster.node.ordering.task_order import confirm
 from quorate.cluster.values.formats.checkpoint import Checkpoint
 from quorate.cluster.values.log.records import RawRecords
+from quorate.executor import Batch
+from quorate.executor.capacity.outages import Outages
+from quorate.executor.scheduling import backlog
 from tests.dispatch import scenario
+from tests.dispatch.kafka import Scanner
+from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
+from tests.dispatch.mutant import Mutant
 from tests.dispatch.scenario import Scenario
 
-
-class Mutant(NamedTuple):
-    """`change` is an attribute and its replacement. `symptom` starts the message of the invariant that must fail."""
-
-    change: tuple[Any, str, Any]
-    symptom: str
-    scenario: Callable[[int], Scenario] = scenario.draw
-
-
 _visit, _events, _take, _checkpoint = Sweep.visit, RecordClassifier.events, Index.take, Partition._checkpoint
-_admit, _head = TaskQueues._admit, Ordering._head
+_admit, _head, _assign = TaskQueues._admit, Ordering._head, Scanner.assign
 
 
 def _borrowing(seed: int) -> Scenario:
@@ -40,6 +38,21 @@ def _borrowing(seed: int) -> Scenario:
 
 def _copying(seed: int) -> Scenario:
     return replace(scenario.short("copy"), seed=seed)
+
+
+def _after_an_outage(seed: int) -> Scenario:
+    whole = scenario.outage(seed)
+    handlers = {scenario.PLAIN: {"batch": Batch(size=4, wait_s=0.05)}}
+    return replace(whole, submits=whole.submits[:12], handlers=handlers, called_by_s=float("inf"), checks_recovery=True)
+
+
+def _keep_committing(self: Scanner, grants: Any) -> None:
+    """Go on committing the last offset of a partition that has moved to another node."""
+    former = vars(self).setdefault("former", [])
+    former += [each for number, each in self._owned.items() if number not in grants]
+    _assign(self, grants)
+    for each in former:
+        self._commit(each, is_last=False)
 
 
 def _complete_before_copy(self: Sweep, *arguments: Any) -> list[Instruction]:
@@ -52,6 +65,12 @@ def _complete_before_copy(self: Sweep, *arguments: Any) -> list[Instruction]:
 
 def _ignore_claims(self: RecordClassifier, records: RawRecords, claims: Any) -> Any:
     return _events(self, records, {})
+
+
+def _dead_letter_without_a_claim(self: RecordClassifier, *arguments: Any) -> Any:
+    [event] = _events(self, *arguments)
+    records = [each._replace(needs_claim=False) if each.disposal else each for each in event.records]
+    return [replace(event, records=records)]
 
 
 def _suspect_only_the_head(self: Index, *arguments: Any) -> RawRecords | None:
@@ -102,7 +121,7 @@ def _overtake_failed(self: Ordering, listed: KeyList) -> int:
 
 
 EARLY, TWICE = "committed too early", "started twice"
-MUTANTS = {
+MUTANTS = LIFECYCLE_MUTANTS | {
     "original-completes-before-its-copy": Mutant((Sweep, "visit", _complete_before_copy), EARLY, _copying),
     "commit-passes-running-tasks": Mutant((Partition, "oldest", property(_oldest_waiting)), EARLY, scenario.contended),
     "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY, _copying),
@@ -127,7 +146,24 @@ MUTANTS = {
     "a-claim-releases-the-successor": Mutant((Ordering, "_head", _overtake_failed), "out of order", scenario.ordered),
     "unconfirmed-key-starts": Mutant((Ordering, "_head", _start_unconfirmed), "out of order", scenario.abandoned),
     "stored-key-is-never-confirmed": Mutant(
-        (ordering, "confirm", lambda _: confirm([])), "never drained", scenario.abandoned
+        (order_confirmation, "confirm", lambda _: confirm([])), "never drained", scenario.abandoned
+    ),
+    "an-outage-is-a-bad-task": Mutant((Outages, "batch_failed", lambda *_: False), "too slow", scenario.outage),
+    "an-outage-never-ends": Mutant((Outages, "call_succeeded", lambda *_: False), "not recovered", _after_an_outage),
+    "former-owner-completes": Mutant(
+        [(Scanner, "assign", _keep_committing), (Scanner, "commit_again", lambda _: None)],
+        "never drained",
+        scenario.contended,
+    ),
+    "a-stale-record-is-dead-lettered": Mutant(
+        (RecordClassifier, "events", _dead_letter_without_a_claim), "wrong outcome", scenario.renamed_twice
+    ),
+    "a-release-is-a-setback": Mutant(
+        (backlog, "setbacks", lambda task: task.attempt - 1 - task.answered), "too slow", scenario.released_batches
+    ),
+    "a-batch-fills-under-its-claims": Mutant((filling, "GATHER_GAP_S", 60.0), "wrong outcome", scenario.large_batch),
+    "one-handler-takes-all-bytes": Mutant(
+        (TaskQueues, "_bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
     "no-slot-awaits-a-tenant-limit": Mutant(
         (tenant_limits, "AWAIT_S", 0.0), "started late", scenario.limited_beside_long

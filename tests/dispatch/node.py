@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from quorate.cluster.engine.members.node_grants import NodeCondition, NodeGrants
-from quorate.cluster.engine.tables.cancels import CancelsTable
 from quorate.cluster.node.flow.flow_thread import IDLE_TICK_S, TICK_S, FlowThread
-from quorate.cluster.node.flow.history_buffer import HistoryBuffer
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage, Signal
 from quorate.cluster.node.flow.node_state import FlowContext
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.lifecycle.events import Event
+from quorate.cluster.node.lifecycle.instructions import Instruction
+from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.partitions.balance import NOBODY
+from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
 from quorate.consensus import Share, operations
 from quorate.executor import Guarantee, Lane
+from tests.dispatch.deliveries import Deliveries
 from tests.dispatch.invariants import Violation
 from tests.dispatch.kafka import PREFIX, Delayer, Producer, Scanner
 from tests.dispatch.ledger import Replica
-from tests.dispatch.workers import HANDLERS, Workers
+from tests.dispatch.workers import Workers
 
 if TYPE_CHECKING:
     from tests.dispatch.world import World
@@ -48,20 +52,20 @@ class Inbox(FlowInbox):
 
 
 class Node:
-    """`is_cut` means that the node reaches Kafka but no other node, and `is_cut_off` that it has noticed."""
+    """`is_cut` means that the node reaches Kafka but no other node, and `has_noticed_cut` that it knows."""
 
     def __init__(self, world: World, name: str, *, is_voter: bool, is_special: bool) -> None:
         self._world, self.name, self.is_voter, self.is_special = world, name, is_voter, is_special
-        self.is_alive = True
-        self.is_cut = self.is_cut_off = self.is_drained = self.is_stopping = self._is_allotting = False
+        self.is_alive, self.paused_until_s = True, 0.0
+        self.is_cut = self.has_noticed_cut = self.is_drained = self.is_stopping = self._is_allotting = False
         self.shares: dict[str, Share] = {}
         self._turn_s, self._spins = float("inf"), 0
         self._proposal: Future[Any] | None = None
         self.keys, self.holdings = Replica(world, self), NodeGrants()
         self.inbox = Inbox(partial(self._turn_in, TURN_S))
-        self.scanner, self.delayer = Scanner(world, self), Delayer(world)
+        self.scanner, self.delayer = Scanner(world, self), Delayer(world, self)
         self.workers = Workers(world, self, is_special=is_special)
-        directory = SimpleNamespace(has_waiters=False, has=HANDLERS.__contains__)
+        directory = SimpleNamespace(has_waiters=world.scenario.seed % 3 == 2, has=world.handlers.__contains__)
         settings = SimpleNamespace(prefix=PREFIX, name=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
         parts: dict[str, Any] = {
             "settings": settings,
@@ -73,13 +77,23 @@ class Node:
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
         self.flow = FlowThread(
-            FlowContext(**parts, cancels=CancelsTable(), orders=self.keys.orders), *clients, failed=print
+            FlowContext(**parts, cancels=self.keys.cancels, orders=self.keys.orders), *clients, failed=print
         )
         self.flow._delayer, self.flow._connection = self.delayer, self
         self.flow._queues._index.cache_bytes = world.scenario.cache_bytes
+        self.life, self._deliveries = self.flow._tasks.life, Deliveries(world.ledger.machine)
+        self.life.handle = self._handle
         self.keys.table.on_change = self.keep_soon
         world.after(0.0, self._chores, self)
         self._turn_in(0.0)
+
+    @property
+    def has_lease(self) -> bool:
+        return self._world.now < self.keys.lease()[1]
+
+    @property
+    def is_cut_off(self) -> bool:
+        return self.has_noticed_cut or not self.has_lease
 
     def receive(self, peer: str, data: bytes) -> None:
         self.inbox.put(PeerMessage(peer, data))
@@ -92,7 +106,8 @@ class Node:
         tasks, queues = self.flow._tasks, self.flow._queues
         index, lender, borrower = queues._index, queues._lender, queues._borrower
         parts = {
-            "tasks": len(tasks) or tasks.held_bytes or tasks._claimed.starting,
+            "tasks": len(tasks) or tasks.life.held_bytes or tasks._driver.starting,
+            "executor": len(self.workers),
             "in flight": queues._in_flight,
             "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
@@ -104,9 +119,20 @@ class Node:
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,
             "tenants": queues.tenants._running or queues.tenants._awaiting_turn,
+            "filling": queues._filling._batches or queues._filling._released,
             "dispatcher": queues._dispatcher._queued,
         }
         return {name: part for name, part in parts.items() if part}
+
+    def _handle(self, event: Event, now: float) -> Iterator[Instruction]:
+        """Wrap `TaskLife.handle` with checks, and with a chance for a fault before each step."""
+        self._world.reach_in_turn(self, event)
+        instructions = TaskLife.handle(self.life, event, now)
+        self._deliveries.check(event, instructions, self.life)
+        self._world.invariants.handled(self, event, instructions)
+        for instruction in instructions:
+            self._world.reach_in_turn(self, instruction)
+            yield instruction
 
     def _turn_in(self, wait_s: float) -> None:
         if (at := self._world.now + wait_s) < self._turn_s:
@@ -116,11 +142,18 @@ class Node:
     def _turn(self, at: float) -> None:
         if at != self._turn_s:
             return
+        if self._world.suspended is self:
+            self._world.after(0.01, partial(self._turn, at), self)
+            return
         flow, now, items = self.flow, self._world.now, self.inbox.take(0)
         self._turn_s = float("inf")
         if self._world.is_traced and (news := [item for item in items if item is not Signal.WAKE]):
             self._world.trace(f"{self.name} receives {news!r:.600}")
         flow._turn(items, now, self._world.wall_ms)
+        try:
+            self.life.check_invariants()
+        except AssertionError as error:
+            raise Violation(f"inconsistent tasks on {self.name}: {error}") from error
         tick_s = TICK_S if len(flow._tasks) or flow.waiting else IDLE_TICK_S
         wait_s = flow._tasks.wait_s(now, flow._queues.wait_s(now, tick_s, flow._may_start()))
         self._spins = 0 if wait_s > 0 else self._spins + 1
@@ -138,7 +171,7 @@ class Node:
 
     def _keep(self) -> None:
         condition = NodeCondition(
-            session=self.keys.session,
+            session=self.keys.session if self.has_lease else NOBODY,
             may_own=self.is_voter and not self.is_stopping,
             is_drained=self.is_drained,
             count=self._world.scenario.partitions,
@@ -152,6 +185,8 @@ class Node:
     def _allot(self) -> None:
         """Negotiate the tenant limits, with a ledger that answers immediately."""
         world, self._is_allotting = self._world, False
+        if world.suspended is self:
+            return
         self.flow.tenants_changed.clear()
 
         def others(name: str) -> dict[int, Share]:

@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
-from quorate.cluster.engine.dispatch.instructions import Instruction
-from quorate.cluster.engine.dispatch.loan_messages import Message, encode_message
-from quorate.cluster.engine.dispatch.task_queues import TaskQueues
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.renames import Rename
-from quorate.cluster.engine.tables.task_order import OrderTable
-from quorate.cluster.values.formats.envelope import EXPIRES, Envelope, encode_envelope, encode_key
+from quorate.cluster.node.dispatch.instructions import Instruction
+from quorate.cluster.node.dispatch.loan_messages import Message, encode_message
+from quorate.cluster.node.dispatch.task_queues import TaskQueues
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.renames import Rename
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.values.formats.envelope import EXPIRES, ORDER, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, LogPartition, Opened, Reread, Scanned
 from quorate.cluster.values.log.queues import QueueId
@@ -21,11 +21,42 @@ from quorate.consensus import Outcome
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
+from quorate.executor import Batch
 from tests.dispatch.kafka import TOPIC, Partition
-from tests.dispatch.workers import Capacity
 
 PARTITION = LogPartition(TOPIC, 0, 1)
 Kind = TypeVar("Kind")
+
+
+@dataclass(slots=True)
+class Capacity:
+    """Slots that all handlers share."""
+
+    free: int
+
+    def room(self, handler: str, kind: str) -> int:
+        return max(0, self.free)
+
+    def reserve(self, handler: str, kind: str, count: int) -> None:
+        self.free -= count
+
+    def mean_s(self, handler: str, kind: str) -> float:
+        return 0.001
+
+    def group(self, handler: str, kind: str) -> str:
+        return "all"
+
+    def slot_class(self, handler: str, kind: str) -> str:
+        return "all"
+
+    def is_full(self, handler: str, kind: str) -> bool:
+        return self.free <= 0
+
+    def queue_kind(self, handler: str, kind: str) -> str:
+        return kind
+
+    def is_long(self, handler: str, kind: str) -> bool:
+        return False
 
 
 class Reads(KeyReads):
@@ -48,6 +79,11 @@ class State:
     in_flight: set[int] = field(default_factory=set)
     paused_kinds: set[str] = field(default_factory=set)
     cancelled: int = 0
+    held_bytes: dict[str, int] = field(default_factory=dict)
+    batches: dict[str, Batch] = field(default_factory=dict)
+
+    def batch(self, handler: str) -> Batch | None:
+        return self.batches.get(handler)
 
     def keys_from(self, assignment_id: object) -> set[int]:
         return self.in_flight
@@ -80,8 +116,8 @@ class OneNode:
     def time(self) -> tuple[float, int]:
         return self.now, int(1000 * self.now)
 
-    def submit(self, queue: QueueId, count: int = 1, *, size: int = 1, expires_ms: int = 0) -> None:
-        options = {EXPIRES: expires_ms} if expires_ms else {}
+    def submit(self, queue: QueueId, count: int = 1, *, size: int = 1, expires_ms: int = 0, order: int = 0) -> None:
+        options = {name: value for name, value in ((EXPIRES, expires_ms), (ORDER, order)) if value}
         envelope = Envelope(handler=queue.handler, arguments=bytes(size), submitted_ms=self.time[1], options=options)
         first, value = len(self.log.records), header_of(queue) + encode_envelope(envelope)
         self.append([(encode_key(first + at + 1), value) for at in range(count)])

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from quorate.executor import Batch, Guarantee, Handler, Lane
+from quorate.executor.handlers.guarantee import CheckTerms
 
 # Each handler stands for one case.
 PLAIN, ONCE = "plain", "once"  # at-least-once and exactly-once
@@ -17,13 +20,18 @@ LIMITED = "limited"  # each of its tenants may run TENANT_LIMIT tasks
 POISON = "poison"  # kills its node
 GARBAGE = "garbage"  # the record is not a task
 TENANT_LIMIT = 2
-FAULTS = ("crash", "cut")
+OUTAGE_S = 2.0
+FAULTS = ("crash", "cut", "pause")  # of one node
+CLUSTER_FAULTS = ("crash_all", "crash_leader", "crash_broker")
 
 
 class Submit(NamedTuple):
     """One task. Its first `failures` runs fail, it is stored `records` times, and it must start within `prompt_s`.
 
-    `order` stands for its order key. Its submitter may die after the step `last_step`, "append" or "store".
+    `order` stands for its order key. Its submitter may die after the step `last_step`, "append" or "store". A run
+    `fails_by` "raise", "raise late" (after its effect), "crash" or "hang". It
+    ignores interruptions if it `is_stubborn`. Its check cannot tell with the probability
+    `unknown`. `retry_of` has the dead tasks before it. The fields from `priority` on are the options of `NewTask`.
     """
 
     handler: str
@@ -31,24 +39,50 @@ class Submit(NamedTuple):
     run_s: float = 0.01
     failures: int = 0
     records: int = 1
+    repeat_s: float = 0.3  # the longest time between those records
     tenant: str = ""
     size: int = 10
     prompt_s: float = float("inf")
     order: int = 0
     last_step: str = "confirm"
+    fails_by: str = "raise"
+    has_result: bool = False
+    is_stubborn: bool = False
+    unknown: float = 0.0
+    retry_of: tuple[int, ...] = ()
+    priority: str = "normal"
+    kind: str = ""
+    guarantee: str = ""
+    delay_s: float = 0.0
+    when_due: str = "run"
+    expires_s: float = 0.0
 
 
 class Change(NamedTuple):
-    """`action` names a method of `changes.Changes`."""
+    """`action` names a method of `Changes` or `Operator`."""
 
     at_s: float
     action: str
     node: int = 0
 
 
+class Trap(NamedTuple):
+    """An action that hits the first node to reach `point`, which is a name in `sites.SITES`."""
+
+    point: str
+    action: str
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """The last `non_voters` nodes own no partitions. `crash_step` is the step before which the acting node crashes."""
+    """The last `non_voters` nodes own no partitions, and those in `remote` have remote workers.
+
+    The action `step_fault` hits the node that is about to take the step `fault_step`. Each of the `traps` is set when
+    the previous one has sprung. With `checks_recovery`, the cluster must finally regain its normal rate (`recovery.py`).
+
+    `handlers` has the options that differ from `declarations`. The executor returns the share `returns` of its tasks
+    unstarted. `calls_max` bounds the calls of all handlers, and `called_by_s` the time of the last one.
+    """
 
     seed: int
     submits: Sequence[Submit]
@@ -61,12 +95,37 @@ class Scenario:
     lag_s: float = 0.01
     loss: float = 0.0
     has_checkpoints: bool = True
-    crash_step: int = 0
+    fault_step: int = 0
+    step_fault: str = "crash"
+    traps: Sequence[Trap] = ()
+    checks_recovery: bool = False
+    absences_s: Sequence[float] = (1.0, 3.0, 4.5, 8.0)  # of a cut or pause; 4.5 s outlast a lease, and 8 s a session
+    remote: Collection[str] = ()
+    retries_dead: bool = False
+    handlers: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    returns: float = 0.04
+    calls_max: float = float("inf")
+    called_by_s: float = float("inf")
+
+    def declarations(self) -> dict[str, Handler]:
+        """Return the handlers. By default they are long, so that they compete for exactly `slots` slots."""
+        names = PLAIN, ONCE, BLOCKED, PURGED, SPECIAL, LIMITED, POISON
+        options: dict[str, dict[str, Any]] = {name: {"lane": Lane.CPU_LONG} for name in names}
+        options[ONCE] |= {"guarantee": Guarantee.EXACTLY_ONCE, "check": CheckTerms(is_fencing=True)}
+        return {name: Handler(name=name, **{**options[name], **self.handlers.get(name, {})}) for name in names}
+
+    @property
+    def has_only_poison(self) -> bool:
+        """Whether nodes die only of poison tasks, so that no harmless task may be blamed."""
+        return not self.fault_step and not self._has(*FAULTS, *CLUSTER_FAULTS)
 
     @property
     def is_connected(self) -> bool:
         """Whether all living nodes always hear each other."""
-        return not self.loss and all(change.action != "cut" for change in self.changes)
+        return not (self.loss or self.step_fault in ("cut", "pause") or self._has("cut", "pause", "crash_leader"))
+
+    def _has(self, *actions: str) -> bool:
+        return any(each.action in actions for each in (*self.changes, *self.traps))
 
 
 def draw(seed: int) -> Scenario:
@@ -123,17 +182,21 @@ def ordered(seed: int) -> Scenario:
 def abandoned(seed: int) -> Scenario:
     """Return long ordered tasks whose submitters die before they confirm, so that they are skipped or confirmed late."""
     steps = {0.5: "store", 2.2: "confirm", 2.3: "append", 2.4: "confirm"}
-    submits = [Submit(PLAIN, at_s, run_s=3.0, order=1, last_step=step) for at_s, step in steps.items()]
+    shift_s = seed % 4 / 4  # decides whether the owner's confirmation comes before or after the second submit
+    submits = [Submit(PLAIN, at_s + shift_s, run_s=3.0, order=1, last_step=step) for at_s, step in steps.items()]
     return Scenario(seed=seed, submits=submits, nodes=2, partitions=2)
 
 
-def short(name: str, crash_step: int = 0) -> Scenario:
-    """Return one of the histories that are short enough for a crash at every step."""
+def short(name: str) -> Scenario:
+    """Return one of the histories that are short enough for a fault at every step."""
     tasks = [Submit(PLAIN, run_s=0.4), Submit(ONCE, run_s=0.4), Submit(PLAIN, failures=1), Submit(ONCE, records=2)]
-    base = Scenario(seed=1, submits=tasks, nodes=1, partitions=1, crash_step=crash_step)
+    base = Scenario(seed=1, submits=tasks, nodes=1, partitions=1)
     match name:
         case "handover":
             return replace(base, nodes=2, partitions=2, changes=[Change(0.3, "drain")])
+        case "guarantees":
+            tasks = [Submit(PLAIN, failures=1), Submit(ONCE, failures=1), Submit(PLAIN, guarantee="at-most-once")]
+            return replace(base, submits=tasks, nodes=2, absences_s=(3.0, 8.0))
         case "loan":
             special = [Submit(SPECIAL, failures=1), Submit(SPECIAL, 0.2, size=100_000)]
             return replace(base, submits=[*tasks, *special], nodes=2, non_voters=1, slots=1)
@@ -142,6 +205,31 @@ def short(name: str, crash_step: int = 0) -> Scenario:
             changes = [Change(1.2, action) for action in ("purge", "rename", "resume")]
             return replace(base, submits=[*waiting, Submit(PLAIN, size=70_000)], changes=changes)
     raise ValueError(name)
+
+
+def trapped(point: str, action: str, task: Submit, absence_s: float = 8.0) -> Callable[[int], Scenario]:
+    """Return scenarios of one task and one fault. Another node is still running the task when an absent one returns."""
+    submits, traps = [task._replace(at_s=0.5, run_s=4.0)], [Trap(point, action)]
+    return lambda seed: Scenario(seed=seed, submits=submits, traps=traps, partitions=1, absences_s=[absence_s])
+
+
+def silent_borrower(seed: int) -> Scenario:
+    """Return a borrower that claims its task only after the owner has taken the loan back and lent it again."""
+    submits, traps = [Submit(PLAIN, at_s, run_s=6.0) for at_s in (0.3, 0.8)], [Trap("before-claim", "pause")]
+    return Scenario(seed=seed, submits=submits, traps=traps, non_voters=2, partitions=1, slots=1, absences_s=[4.0])
+
+
+def renamed_twice(seed: int) -> Scenario:
+    """Return repeated submits for a renamed handler. The second arrives while the first is being retried."""
+    task = Submit(RENAMED, failures=2, records=2, repeat_s=1.5)
+    handlers = {PLAIN: {"guarantee": Guarantee.EXACTLY_ONCE, "check": CheckTerms(is_fencing=True)}}
+    return Scenario(seed=seed, submits=[task] * 6, changes=[Change(0.0, "rename")], handlers=handlers, nodes=1)
+
+
+def retried_twice(seed: int) -> Scenario:
+    """Return the second retry of a dead task. The original had its effect, and the first retry had none."""
+    dead = [Submit(ONCE, failures=1, fails_by="raise late"), Submit(ONCE, failures=1)]
+    return Scenario(seed=seed, submits=[*dead, Submit(ONCE, 2.0, retry_of=(2, 1))], handlers={ONCE: {"retry": None}})
 
 
 def contended(seed: int) -> Scenario:
@@ -216,3 +304,45 @@ def poison(seed: int) -> Scenario:
     """Return a task that kills its node, behind a blocked backlog that is longer than the suspects of one queue."""
     submits = [*(Submit(BLOCKED) for _ in range(60)), Submit(POISON, 0.1), Submit(PLAIN, 0.1, run_s=0.2)]
     return Scenario(seed=seed, submits=submits, changes=[Change(12.0, "resume")], nodes=1 + seed % 2, partitions=1)
+
+
+def outage(seed: int) -> Scenario:
+    """Return 2,000 tasks for 80 calls of a batch handler, and an unrelated task during the outage of its database.
+
+    Without the outage, the calls take 2 s. After it, they must be done at no less than 80% of that rate.
+    """
+    submits = [*(Submit(PLAIN, run_s=0.05) for _ in range(2000)), Submit(ONCE, 1.0, prompt_s=0.2)]
+    return Scenario(
+        seed=seed,
+        submits=submits,
+        changes=[Change(0.0, "outage")],
+        nodes=1,
+        slots=2,
+        handlers={PLAIN: {"batch": Batch(size=25, wait_s=0.05)}},
+        returns=0.0,
+        called_by_s=OUTAGE_S + 2.0 / 0.8 + 1.5,  # 1.5 s to notice the recovery and for the retries' delay
+    )
+
+
+def released_batches(seed: int) -> Scenario:
+    """Return exactly-once tasks of a batch handler, a third of which are released after their claim, but none fails."""
+    handlers = {ONCE: {"batch": Batch(size=25, wait_s=0.3)}}
+    submits = [Submit(ONCE, run_s=0.05) for _ in range(500)]
+    return Scenario(seed=seed, submits=submits, nodes=1, slots=2, handlers=handlers, returns=0.3, calls_max=32)
+
+
+def large_batch(seed: int) -> Scenario:
+    """Return a batch of large at-most-once tasks that fills slowly, an unrelated task, and a crash meanwhile."""
+    handlers = {PLAIN: {"batch": Batch(size=500, wait_s=6.0), "guarantee": Guarantee.AT_MOST_ONCE}}
+    submits = [*(Submit(PLAIN, size=100_000) for _ in range(20)), Submit(ONCE, 1.0, prompt_s=0.2)]
+    changes = [Change(2.0, "crash")]
+    return Scenario(
+        seed=seed, submits=submits, changes=changes, nodes=1, handlers=handlers, returns=0.0, cache_bytes=8 << 20
+    )
+
+
+def large_arguments(seed: int) -> Scenario:
+    """Return long tasks whose arguments could take all bytes in flight, and an unrelated task."""
+    handlers = {PLAIN: {"lane": Lane.IO_LONG, "is_async": True}}
+    submits = [*(Submit(PLAIN, run_s=1.5, size=100_000) for _ in range(30)), Submit(ONCE, 1.0, prompt_s=0.2)]
+    return Scenario(seed=seed, submits=submits, nodes=1, handlers=handlers, returns=0.0, cache_bytes=8 << 20)

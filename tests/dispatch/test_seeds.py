@@ -4,26 +4,41 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import fields, replace
 
 import pytest
 
-from tests.dispatch import scenario
+from quorate.cluster.values.task import TASK_OPTIONS
+from quorate.consensus import ClaimKind, ExecuteAnswer
+from quorate.executor import Handler
+from tests.dispatch import options, scenario
 from tests.dispatch.mutants import MUTANTS
-from tests.dispatch.world import play, play_seed
+from tests.dispatch.run import play, play_seed
 
-pytestmark = pytest.mark.simulation
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
 
 CASES = (
     *("handover", "rescan", "rescan from checkpoint", "late commit", "reread", "borrowed", "copied_forward"),
     *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
+    *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
+    *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
+    *(f"claim {kind.name}" for kind in ClaimKind),
+    *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )
 
 
 def test_random_scenarios_keep_the_invariants_and_meet_every_case() -> None:
-    results = [play_seed(seed) for seed in range(40)]
+    results = [play_seed(seed) for seed in range(88)]
+    results += [play(MUTANTS["overtaken-completes"].scenario(seed)) for seed in range(3)]  # rare among the seeds
     assert {result.seed: result.why for result in results if not result.clean} == {}
     checks = sum((result.checks for result in results), Counter[str]())
     assert [case for case in CASES if not checks[case]] == []
+
+
+def test_the_generator_has_every_handler_option_and_task_option() -> None:
+    declared, submitted = ({each.name for each in found} for found in (fields(Handler), TASK_OPTIONS))
+    assert declared - options.NOT_SIMULATED.keys() == options.HANDLER_OPTIONS.keys()
+    assert submitted - options.NOT_SIMULATED.keys() <= {*options.TASK_OPTIONS, *options.ALSO_DRAWN}
 
 
 @pytest.mark.parametrize(("name", "case"), [("handover", "handover"), ("loan", "borrowed"), ("copy", "copied_forward")])
@@ -31,7 +46,15 @@ def test_a_node_may_crash_at_every_step(name: str, case: str) -> None:
     whole = play(scenario.short(name))
     assert whole.clean, whole.why
     assert whole.checks[case]
-    results = {step: play(scenario.short(name, step)) for step in range(1, whole.steps + 1)}
+    results = {step: play(replace(scenario.short(name), fault_step=step)) for step in range(1, whole.steps + 1)}
+    assert {step: result.why for step, result in results.items() if not result.clean} == {}
+
+
+@pytest.mark.parametrize("fault", [*scenario.FAULTS, "drain", "restart"])
+def test_every_guarantee_survives_a_fault_before_every_step(fault: str) -> None:
+    history = replace(scenario.short("guarantees"), step_fault=fault)
+    results = {step: play(replace(history, fault_step=step)) for step in range(1, play(history).steps + 1)}
+    assert results
     assert {step: result.why for step, result in results.items() if not result.clean} == {}
 
 
@@ -60,6 +83,14 @@ def test_fifty_nodes_share_the_work_of_six_partitions() -> None:
 @pytest.mark.parametrize("draw", [scenario.backlog, scenario.tenants, scenario.limited_beside_long])
 def test_no_backlog_delays_an_unrelated_task(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
     result = play(draw(seed))
+    assert result.clean, result.why
+
+
+@pytest.mark.parametrize(
+    "draw", [scenario.outage, scenario.released_batches, scenario.large_batch, scenario.large_arguments]
+)
+def test_a_handler_in_trouble_recovers_its_rate_and_delays_no_other(draw: Callable[[int], scenario.Scenario]) -> None:
+    result = play(draw(1))
     assert result.clean, result.why
 
 

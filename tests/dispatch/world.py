@@ -2,73 +2,73 @@
 
 from __future__ import annotations
 
-import logging
 import random
-import time
-from collections import Counter
 from collections.abc import Callable
-from contextlib import ExitStack
-from dataclasses import dataclass
+from contextlib import suppress
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
-from unittest.mock import patch
+from typing import Protocol
 
-from quorate.cluster.engine.dispatch import index, partition, sweep
-from quorate.cluster.engine.tables import order_upkeep, task_order
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.values.formats.envelope import ORDER, Envelope, encode_envelope, encode_key
+from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.ordering import order_upkeep, task_order
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import (
+    EXPIRES,
+    GUARANTEE,
+    ORDER,
+    TENANT,
+    Envelope,
+    encode_envelope,
+    encode_key,
+)
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import DUE
 from tests.dispatch.changes import Changes
 from tests.dispatch.invariants import Invariants, Violation
 from tests.dispatch.kafka import TOPIC, Kafka
 from tests.dispatch.ledger import Ledger
-from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.node import Node
-from tests.dispatch.scenario import (
-    BLOCKED,
-    GARBAGE,
-    LIMITED,
-    PLAIN,
-    PURGED,
-    TENANT_LIMIT,
-    Change,
-    Scenario,
-    Submit,
-    draw,
-)
+from tests.dispatch.operator import Operator
+from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, PURGED, TENANT_LIMIT, Change, Scenario, Submit
+from tests.dispatch.sites import SITES, Moment
 
 START_MS = 1_800_000_000_000
 LOSS_UNTIL_S = 6.0
-END_S = 90.0
+END_S = 200.0
 LOOK_S = 0.25
-# Thresholds are lowered, so that a few tasks and seconds reach them.
-THRESHOLDS = (
-    (sweep, "COPY_AFTER", ((500, 0.4),)),
-    (partition, "SAMPLE_BYTES_MIN", 200),
-    (partition, "CHECKPOINT_EVERY_S", 0.2),
-    (index, "SUSPECTS_MAX", 30),
-    (index, "READ_AHEAD", (2, 16)),
-    (index, "PROTECTED_S", 0.3),
-    (order_upkeep, "SKIP_AFTER_S", 1.0),
-)
+WAKING_S = 0.3  # how much later than its other threads the flow thread of a paused node may continue
+RESUBMIT_S = 5.0
 
 
 class _Crash(BaseException):
     """Ends the turn in which a node crashes."""
 
 
+class Process(Protocol):
+    """A node or a worker. Its actions are postponed while it is paused, and dropped once it has died."""
+
+    is_alive: bool
+    paused_until_s: float
+
+
 class World:
     def __init__(self, scenario: Scenario, *, is_traced: bool = False) -> None:
         self.scenario, self.is_traced, self.chance = scenario, is_traced, random.Random(scenario.seed)
         self.now, self.steps = 0.0, 0
-        self._events: list[tuple[float, int, Callable[[], object], Node | None]] = []
+        self._events: list[tuple[float, int, Callable[[], object], Process | None]] = []
         self._order = count()
-        self.submits = dict(enumerate(scenario.submits, 1))
+        self.sprung_s: list[float] = []  # when each trap has sprung
+        self.suspended: Node | None = None  # the node that was paused in the middle of a turn
+        self._last_submit_s = 0.0
+        self.submits: dict[int, Submit] = {}
+        self.handlers = scenario.declarations()
+        self.down: set[str] = set()  # the handlers whose calls all fail
         self.rules = OperatorRules(paused={BLOCKED, PURGED}, tenants={LIMITED: TENANT_LIMIT})
         self.nodes: dict[str, Node] = {}
-        self.invariants, self.changes = Invariants(self), Changes(self)
+        self.invariants, self.changes, self.operator = Invariants(self), Changes(self), Operator(self)
         self.kafka, self.ledger = Kafka(self), Ledger(self)
         executed = self.ledger.machine.executed
         self._order_upkeep = order_upkeep.OrderUpkeep(
@@ -93,11 +93,11 @@ class World:
         """Return the delay of a proposal or a replica. Most are short, so that they overtake the long ones."""
         return self.jitter(self.chance.choice((0.004, 0.004, self.scenario.lag_s)))
 
-    def at(self, at_s: float, action: Callable[[], object], node: Node | None = None) -> None:
-        """Schedule an action. It is dropped if it belongs to a node that has died by then."""
+    def at(self, at_s: float, action: Callable[[], object], node: Process | None = None) -> None:
+        """Schedule an action, which may belong to a process."""
         heappush(self._events, (at_s, next(self._order), action, node))
 
-    def after(self, delay_s: float, action: Callable[[], object], node: Node | None = None) -> None:
+    def after(self, delay_s: float, action: Callable[[], object], node: Process | None = None) -> None:
         self.at(self.now + delay_s, action, node)
 
     def transmit(self, node: Node, delay_s: float, arrive: Callable[[], None]) -> None:
@@ -105,10 +105,34 @@ class World:
         self.after(delay_s, arrive, self.chance.choice((node, None)))
 
     def step(self, node: Node) -> None:
-        """Count an action that is visible outside the node. The scenario may crash the node just before it."""
+        """Count an action that is visible outside the node. The scenario may inject a fault just before it."""
         self.steps += 1
-        if self.steps == self.scenario.crash_step:
-            self.changes.crash(node)
+        if self.steps == self.scenario.fault_step:
+            self._act(self.scenario.step_fault, node)
+            self._interrupt_turn(node)
+
+    def reach(self, node: Node, step: object) -> bool:
+        """Spring the next trap if it is set for this step, and return whether it was."""
+        traps = self.scenario.traps[len(self.sprung_s) :]
+        if not (traps and node.is_alive and self.suspended is None and SITES[traps[0].point](node, step)):
+            return False
+        self.sprung_s.append(self.now)
+        self.invariants.checks["trap"] += 1
+        self._act(traps[0].action, node)
+        return True
+
+    def reach_in_turn(self, node: Node, step: object) -> None:
+        if self.reach(node, step):
+            self._interrupt_turn(node)
+
+    def _interrupt_turn(self, node: Node) -> None:
+        """Run the rest of the world while the node is paused, and end its turn if it has died."""
+        if node.paused_until_s > self.now:
+            self.suspended, waking_s = node, self.chance.choice((0.0, WAKING_S))
+            while self.now < node.paused_until_s + waking_s:
+                self.run_until(node.paused_until_s + waking_s)
+            self.suspended = None
+        if not node.is_alive:
             raise _Crash
 
     def trace(self, text: str) -> None:
@@ -117,49 +141,91 @@ class World:
 
     def run(self) -> None:
         """Raises `Violation`."""
-        self._begin()
-        look_s = LOOK_S + max(submit.at_s for submit in self.scenario.submits)
-        while self.now < look_s or (left := self._left()):
-            if self.now >= END_S:
-                raise Violation(f"never drained: {left!r:.800}")
-            if self.now >= look_s:
-                look_s = self.now + LOOK_S
-            self.now, _, action, node = heappop(self._events)
-            if node is None or node.is_alive:
-                try:
-                    action()
-                except _Crash:
-                    continue
+        self.begin()
+        self.drain()
         self.invariants.check_outcomes()
         for each in self.living():
             self.invariants.checks.update(each.flow.counters)
 
-    def _begin(self) -> None:
+    def run_until(self, until_s: float) -> None:
+        while self._events[0][0] < until_s:
+            self.now, _, action, node = heappop(self._events)
+            if node is not None and node.paused_until_s > self.now:
+                self.at(node.paused_until_s, action, node)
+            elif node is None or node.is_alive:
+                with suppress(_Crash):
+                    action()
+        self.now = max(self.now, until_s)
+
+    def drain(self) -> None:
+        """Run until every task has finished and nothing is left."""
+        while left := self.now < self._last_submit_s + LOOK_S or self._left():
+            if self.now >= END_S:
+                raise Violation(f"never drained: {left!r:.800}")
+            self.run_until(self.now + LOOK_S)
+
+    def begin(self) -> None:
         scenario = self.scenario
         for number in range(scenario.nodes):
             is_voter = number < scenario.nodes - scenario.non_voters
             self.changes.start(f"n{number}", is_voter=is_voter, is_special=number == scenario.nodes - 1)
-        for key, submit in self.submits.items():
-            options = {ORDER: submit.order} if submit.order else {}
-            envelope = Envelope(
-                handler=submit.handler, arguments=bytes(submit.size), submitted_ms=START_MS, options=options
-            )
-            queue = QueueId(
-                PLAIN if submit.handler == GARBAGE else submit.handler, tenant=submit.tenant, ordered=bool(submit.order)
-            )
-            raw_key, value = encode_key(key), header_of(queue) + encode_envelope(envelope)
-            if submit.handler == GARBAGE:  # a damaged header, envelope or key
-                raw_key, value = ((raw_key, b"?"), (raw_key, header_of(queue)), (bytes(1) + raw_key, value))[key % 3]
-            for copy in range(submit.records):
-                at_s = submit.at_s + copy * self.jitter(self.chance.choice((0.0, 0.3)))
-                store = partial(self.kafka.store, TOPIC, raw_key, value)
-                self.at(at_s, partial(self._submit_in_order, key, submit, store) if submit.order else store)
-        if any(submit.order for submit in scenario.submits):
-            self._keep_orders()
+        for submit in scenario.submits:
+            self.add(submit)
+        self._lead()
         for change in scenario.changes:
             self.at(change.at_s, partial(self._change, change))
 
-    def _submit_in_order(self, key: int, submit: Submit, store: Callable[[], object]) -> None:
+    def add(self, submit: Submit) -> int:
+        """Schedule the submit of a new task, and return its key."""
+        key = len(self.submits) + 1
+        self.submits[key], store = submit, self._store_of(key, submit)
+        for copy in range(submit.records):
+            at_s = submit.at_s + submit.delay_s + copy * self.jitter(self.chance.choice((0.0, submit.repeat_s)))
+            self._submit_at(at_s, partial(self.submit_in_order, key, submit, store) if submit.order else store)
+        return key
+
+    def _submit_at(self, at_s: float, store: Callable[[], object]) -> None:
+        """Submit through the first node. The client repeats a submit that a fault has hit."""
+
+        def submit() -> None:
+            if not self.reach(self.nodes["n0"], Moment.SUBMITTING):
+                store()
+                if not self.reach(self.nodes["n0"], Moment.SUBMITTED):
+                    return
+            self._submit_at(self.now + RESUBMIT_S, store)
+
+        self._last_submit_s = max(self._last_submit_s, at_s)
+        self.at(at_s, submit)
+
+    def _store_of(self, key: int, submit: Submit) -> Callable[[], None]:
+        """Return the write of a task's record: to the task topic, or to the delay tier once it is due."""
+        expires_ms = submit.expires_s and START_MS + int(1000 * (submit.at_s + submit.delay_s + submit.expires_s))
+        tenant = submit.delay_s and submit.tenant
+        given = {ORDER: submit.order, GUARANTEE: submit.guarantee, EXPIRES: expires_ms, TENANT: tenant}
+        options = {name: value for name, value in given.items() if value}
+        handler, raw_key = PLAIN if submit.handler == GARBAGE else submit.handler, encode_key(key)
+        envelope = Envelope(
+            handler=handler, kind=submit.kind, arguments=bytes(submit.size), submitted_ms=START_MS, options=options
+        )
+        for dead_key in reversed(submit.retry_of):
+            envelope = retry_of_dead(envelope, dead_key, START_MS)
+        if submit.delay_s:
+            delayed = Delayed(0, DUE if submit.when_due == "run" else submit.priority, encode_envelope(envelope))
+            return partial(self.kafka.store, "tier", raw_key, encode_delayed(delayed))
+        queue = QueueId(
+            handler,
+            submit.kind,
+            submit.priority,
+            tenant=submit.tenant,
+            expires=bool(expires_ms),
+            ordered=bool(submit.order),
+        )
+        value = header_of(queue) + encode_envelope(envelope)
+        if submit.handler == GARBAGE:  # a damaged header, envelope or key
+            raw_key, value = ((raw_key, b"?"), (raw_key, header_of(queue)), (bytes(1) + raw_key, value))[key % 3]
+        return partial(self.kafka.store, TOPIC, raw_key, value)
+
+    def submit_in_order(self, key: int, submit: Submit, store: Callable[[], object]) -> None:
         """Take the steps of a submit with an order key, up to the one after which its submitter dies."""
 
         def confirm() -> None:
@@ -173,14 +239,20 @@ class World:
             if submit.last_step == "confirm":
                 self.after(stored_s + self.ledger_delay_s(), confirm)
 
-    def _keep_orders(self) -> None:
+    def _lead(self) -> None:
+        """Do the periodic work of the leader and of the operator."""
+        self.ledger.close_expired()
+        self.operator.look()
         for command in self._order_upkeep.poll(self.now):
             self.ledger.append(command)
-        self.after(LOOK_S, self._keep_orders)
+        self.after(LOOK_S, self._lead)
 
     def _change(self, change: Change) -> None:
-        self.trace(str(change))
-        getattr(self.changes, change.action)(self.nodes[f"n{change.node}"])
+        self._act(change.action, self.nodes[f"n{change.node}"])
+
+    def _act(self, action: str, node: Node) -> None:
+        self.trace(f"{action}: {node.name}")
+        getattr(self.operator if hasattr(self.operator, action) else self.changes, action)(node)
 
     def _left(self) -> object:
         """Return what keeps the run from ending, or something false."""
@@ -191,41 +263,6 @@ class World:
         parts = {"keys": unfinished, "lags": any(lags) and lags, "tier": list(self.kafka.tier), "nodes": nodes}
         parts["orders"] = list(self.ledger.orders.items())
         parts["claims"] = list(self.ledger.machine.claims.all())
+        parts["runs"] = list(self.invariants.runs)
+        parts["dead tasks"] = self.operator.to_retry()
         return {name: part for name, part in parts.items() if part}
-
-
-@dataclass(frozen=True, slots=True)
-class Result:
-    seed: int
-    why: str
-    steps: int
-    checks: Counter[str]
-    cpu_s: float
-
-    @property
-    def clean(self) -> bool:
-        return not self.why
-
-
-def play(scenario: Scenario, mutant: str | None = None, *, is_traced: bool = False) -> Result:
-    started_s, why = time.process_time(), ""
-    with ExitStack() as stack:
-        for owner, name, value in (*THRESHOLDS, *([MUTANTS[mutant].change] if mutant else [])):
-            stack.enter_context(patch.object(owner, name, value))
-        stack.callback(logging.disable, logging.root.manager.disable)
-        logging.disable(logging.CRITICAL)
-        world = World(scenario, is_traced=is_traced)
-        try:
-            world.run()
-        except Violation as error:
-            why = f"{error} (at {world.now:.3f} s)"
-        except Exception as error:
-            if is_traced:
-                raise
-            why = f"raised {error!r}"
-    return Result(scenario.seed, why, world.steps, +world.invariants.checks, time.process_time() - started_s)
-
-
-def play_seed(seed: int, mutant: str | None = None, *, is_traced: bool = False) -> Result:
-    """Play the random scenario of a seed, or the kind of scenario in which a mutant shows."""
-    return play((MUTANTS[mutant].scenario if mutant else draw)(seed), mutant, is_traced=is_traced)

@@ -17,7 +17,10 @@ Duration = Callable[[random.Random, float], float]  # (generator, current time) 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """A handler's true behavior. `cpu` is its share of CPU time, and `dies` the probability that a run crashes."""
+    """A handler's true behavior. `cpu` is its share of CPU time, and `dies` the probability that a run crashes.
+
+    Each run has a program if `program_bytes` or `program_computes` is set.
+    """
 
     declared: Handler
     duration: Duration
@@ -25,6 +28,8 @@ class Kind:
     dies: float = 0.0
     ignores_timeout: bool = False
     leaks_bytes: int = 0
+    program_bytes: int = 0
+    program_computes: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,7 +88,7 @@ def turning(at_s: float, before: Duration, after: Duration) -> Duration:
 
 def kind(name: str, duration: Duration, **options: object) -> Kind:
     """Build a `Kind`. `options` may mix the fields of `Handler` and `Kind`."""
-    own = {key: options.pop(key) for key in ("cpu", "dies", "ignores_timeout", "leaks_bytes") if key in options}
+    own = {key: options.pop(key) for key in Kind.__dataclass_fields__ if key in options}
     return Kind(declared=Handler(name=name, **options), duration=duration, **own)  # type: ignore[arg-type]
 
 

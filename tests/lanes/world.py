@@ -12,11 +12,13 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import assert_never
 
+from quorate.executor.capacity.program_costs import ProgramsUse
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.labels.labels import Labels
 from quorate.executor.pools import upkeep
 from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.stats import MemoryUse
 from quorate.executor.task import Lane, Limits, Sample, Status, Task
 from tests.lanes.plan import Fault, Plan, Stream
 from tests.lanes.runner import Run, SimulatedRunner
@@ -30,6 +32,7 @@ START_S = (0.01, 0.12)
 DRAIN_S_MAX = 600.0  # a task that is still open this long after the last arrival counts as stuck
 SETTLE_S = 40.0  # time after the last task for surplus runners to stop
 SAMPLED_BELOW_S = 50e-6
+MEMORY_LIMIT_BYTES = 16 << 30
 
 
 class World:
@@ -93,6 +96,19 @@ class World:
     def scheduler_is_guarded(self) -> bool:
         """Whether the scheduler has been notified of memory pressure."""
         return self.reported_memory_share > 0.8
+
+    @property
+    def memory(self) -> MemoryUse:
+        """`memory_share` stands for the workers themselves, and the programs of running tasks add to it."""
+        programs_bytes = sum(
+            use.memory_bytes for each in self.runners.values() for use in self._programs(each).values()
+        )
+        return MemoryUse(int(self.memory_share * MEMORY_LIMIT_BYTES) + programs_bytes, MEMORY_LIMIT_BYTES)
+
+    def _programs(self, runner: SimulatedRunner) -> dict[int, ProgramsUse]:
+        kinds = ((run.task.seq, self.plan.kinds[run.task.handler]) for run, _ in runner.true_runs())
+        uses = {seq: ProgramsUse(kind.program_bytes, kind.program_computes) for seq, kind in kinds}
+        return {seq: use for seq, use in uses.items() if any(use)}
 
     # Arrivals.
 
@@ -312,11 +328,19 @@ class World:
     def _beat(self) -> None:
         for runner in list(self.runners.values()):
             if runner.is_ready:
-                self.scheduler.heartbeat(runner.number, runner.rss_bytes, 0.0001, self.now)
+                busy_cores = sum(self.plan.kinds[run.task.handler].cpu for run, _ in runner.true_runs())
+                self.scheduler.heartbeat(
+                    runner.number,
+                    runner.rss_bytes,
+                    0.0001,
+                    self.now,
+                    busy_cores=busy_cores,
+                    programs=self._programs(runner),
+                )
 
     def _gauge(self) -> None:
         self.reported_memory_share = self.memory_share
-        self.scheduler.update_pressure(self.memory_share, 10.0, self.now)
+        self.scheduler.update_pressure(self.memory, 10.0, self.now)
 
 
 def _nothing(world: World, fault: Fault) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from quorate.cluster.engine.life.ledger_calls import Operation
+from quorate.cluster.node.lifecycle.ledger_calls import Operation
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import ClaimKind
 
@@ -43,7 +43,7 @@ class Hook:
     is_after: bool = False
 
 
-QUEUES: Final = "quorate.cluster.engine.dispatch.task_queues:TaskQueues"
+QUEUES: Final = "quorate.cluster.node.dispatch.task_queues:TaskQueues"
 READ: Final = f"{QUEUES}._admit"  # called on the owner, and on a borrower too
 
 
@@ -134,18 +134,18 @@ def _committed(marked: Marked, saved: Any, committed: int, _metadata: str) -> bo
 
 PRODUCE = "quorate.cluster.kafka.writing.producer:TaskProducer.produce_many"
 STORE = "quorate.cluster.kafka.writing.producer:TaskProducer.send"
-ANSWER = "quorate.cluster.engine.life.ledger_calls:LedgerCalls._event"
+ANSWER = "quorate.cluster.node.lifecycle.ledger_calls:LedgerCalls._event"
 CONFIRM = "quorate.cluster.kafka.consuming.saving:SavedProgress.confirm"
-DELAYS = "quorate.cluster.engine.delay.delay_flow:DelayFlow"
+DELAYS = "quorate.cluster.node.delays.delay_flow:DelayFlow"
 EXECUTE = "quorate.consensus.key_calls:KeyCalls.execute_future"
-CHECKED = "quorate.cluster.engine.life.run_rules:RunRules.checked"
+CHECKED = "quorate.cluster.node.lifecycle.run_rules:RunRules.checked"
 
 HOOKS: Final = {
     "reserved": Hook(target="quorate.cluster.node.submitting.submits:Submits.reserve", concerns=_any, is_after=True),
     "before-produce": Hook(target=PRODUCE, concerns=_produced),
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
     "delivered": Hook(
-        target="quorate.cluster.engine.life.record_classifier:RecordClassifier.events", concerns=_delivered
+        target="quorate.cluster.node.lifecycle.record_classifier:RecordClassifier.events", concerns=_delivered
     ),
     "before-claim": Hook(target="quorate.consensus.key_calls:KeyCalls.claim_future", concerns=_of_pairs),
     "after-claim": Hook(target=ANSWER, concerns=_answered(Operation.CLAIM)),

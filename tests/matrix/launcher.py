@@ -41,8 +41,8 @@ def main() -> None:
 
 def _shorten(ledgers: list[KeyService]) -> None:
     """Shorten the node's timeouts, and append its `KeyService` to `ledgers` when it is created."""
-    from quorate.cluster.engine.life import run_rules as runs
     from quorate.cluster.node import node
+    from quorate.cluster.node.lifecycle import run_rules as runs
 
     def make(*arguments: Any, **options: Any) -> KeyService:
         ledgers.append(KeyService(*arguments, **options, lease_s=LEASE_S))

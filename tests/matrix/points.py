@@ -1,7 +1,7 @@
 """The crash points of the failure matrix: named moments between two steps of a task's life.
 
-Each point belongs to a `Course`, such as a plain run or a retry. `sites.py` locates the points in the simulation, and
-`hooks.py` in a real node.
+Each point belongs to a `Course`, such as a plain run or a retry. `tests/dispatch/sites.py` locates the points in the
+simulation, and `hooks.py` in a real node.
 """
 
 from __future__ import annotations
@@ -56,16 +56,16 @@ class Point:
 
 # Files that decide
 CLIENT: Final = "cluster/client/conversation.py"
-CLASSIFIER: Final = "cluster/engine/life/record_classifier.py"
-LIFE: Final = "cluster/engine/life/task_life.py"
+CLASSIFIER: Final = "cluster/node/lifecycle/record_classifier.py"
+LIFE: Final = "cluster/node/lifecycle/task_life.py"
 CLAIM: Final = "consensus/ledger/claim.py"
-RULES: Final = "cluster/engine/life/run_rules.py"
-CALLS: Final = "cluster/engine/life/ledger_calls.py"
+RULES: Final = "cluster/node/lifecycle/run_rules.py"
+CALLS: Final = "cluster/node/lifecycle/ledger_calls.py"
 MARKS: Final = "consensus/ledger/marks.py"
 OFFSETS: Final = "cluster/kafka/consuming/saving.py"
-DELAYS: Final = "cluster/engine/delay/delay_flow.py"
-HELD: Final = "cluster/engine/dispatch/held.py"
-QUEUES: Final = "cluster/engine/dispatch/task_queues.py"
+DELAYS: Final = "cluster/node/delays/delay_flow.py"
+HELD: Final = "cluster/node/dispatch/held.py"
+QUEUES: Final = "cluster/node/dispatch/task_queues.py"
 
 NEVER_RETRIED: Final = "at-most-once tasks are never retried"
 NEVER_CHECKED: Final = "only exactly-once tasks are checked"

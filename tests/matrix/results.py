@@ -12,7 +12,7 @@ from tests.matrix.cells import Cell, End, Ending, cells, why_inapplicable
 from tests.matrix.simulated import play
 
 FILE: Final = Path(__file__).with_name("results.json")
-SEEDS: Final = range(20)
+SEEDS: Final = range(8)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Guarantee
+from tests.dispatch.sites import SITES
 from tests.matrix import results
 from tests.matrix.breakpoints import NODE, BreakpointServer, report
 from tests.matrix.cells import Cell, End, Ending, Fault, cells, why_inapplicable, why_not_allowed
@@ -16,7 +17,6 @@ from tests.matrix.chosen import AT, FEW, few, many
 from tests.matrix.hooks import HOOKS, READ, REPORTED, find
 from tests.matrix.points import BY_NAME, POINTS
 from tests.matrix.results import Result
-from tests.matrix.sites import SITES
 from tests.matrix.table import format_result, matrix_of, render
 
 ROOT = Path(__file__).parents[2]

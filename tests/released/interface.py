@@ -13,10 +13,13 @@ import enum
 import inspect
 import json
 import sys
+from collections.abc import Iterable
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from pkgutil import resolve_name
+from typing import Any, get_origin, is_typeddict
 
+from docs.tooling.public_api import find, public_api
 from quorate import NodeSettings
 from quorate.cluster.web.actions import ACTIONS
 from quorate.cluster.web.app import WebApp
@@ -38,17 +41,21 @@ MODULES = (
     "quorate",
     "quorate.celery",
     "quorate.celery.exceptions",
+    "quorate.django_tasks",
     "quorate.outbox",
     "quorate.testing",
 )
 PLAIN = (type(None), bool, int, float, str, bytes, tuple)
 REQUIRED = "required"
+ALIAS = "type alias"
 GIVEN, OPTIONAL = "given", "optional"  # options of commands
 
 
-def describe() -> dict[str, Any]:
+def describe(documented: Iterable[str]) -> dict[str, Any]:
+    """Describe today's interface. `documented` are the import paths that a release lists in `docs/reference`."""
     return {
         "modules": {name: _module(import_module(name)) for name in MODULES},
+        "documented": _documented(documented),
         "commands": _commands(),
         "messages": {
             name: _messages(import_module(name)) for name in ("cluster.rpc.quorate_pb2", "executor.rpc.workers_pb2")
@@ -77,6 +84,19 @@ def breaks(old: Any, new: Any, path: str = "") -> list[str]:
     return [f"{path} was {old}, is {new}"]
 
 
+def _documented(paths: Iterable[str]) -> dict[str, Any]:
+    """Describe the object at each import path, and leave out the paths that can no longer be imported."""
+    found = {}
+    for path in paths:
+        name = path.rpartition(".")[2]
+        try:
+            found[path] = dict([_named(name, resolve_name(path))])
+        except (ImportError, AttributeError):
+            if (defined := find(path)) is not None and defined.is_attribute:  # under `TYPE_CHECKING`
+                found[path] = {name: ALIAS}
+    return found
+
+
 def _module(module: Any) -> dict[str, Any]:
     names = getattr(module, "__all__", None) or [
         name
@@ -91,12 +111,16 @@ def _named(name: str, value: Any) -> tuple[str, Any]:
         return name, _members(value)
     if inspect.isroutine(value):
         return f"{name}()", _arguments(value)
+    if get_origin(value):
+        return name, ALIAS  # the class of an alias depends on the Python version
     return name, repr(value) if isinstance(value, PLAIN) else type(value).__name__
 
 
 def _members(kind: type) -> dict[str, Any]:
     if issubclass(kind, enum.Enum):
         return {each.name: repr(each.value) for each in kind}
+    if is_typeddict(kind):
+        return dict.fromkeys(kind.__annotations__, "key")
     members: dict[str, Any] = {}
     for name in dir(kind):
         value = inspect.getattr_static(kind, name)
@@ -173,4 +197,4 @@ def _metrics() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    json.dump(describe(), sys.stdout, indent=1, sort_keys=False)
+    json.dump(describe(public_api().values()), sys.stdout, indent=1, sort_keys=False)

@@ -37,7 +37,8 @@ def main(release: str, directory: str) -> None:
     try:
         addresses = ",".join(node["api"] for node in json.loads(Path("here/cluster.json").read_text())["nodes"])
         with Client(addresses, timeout_s=WITHIN_S) as client:
-            print(json.dumps({"0.1": look_at_0_1, "0.2": look_at_0_2}[release](client, made, notes)))
+            look = {"0.1": look_at_0_1, "0.2": look_at_0_2, "0.3": look_at_0_3}[release]
+            print(json.dumps(look(client, made, notes)))
     finally:
         quorate("down")
 
@@ -98,6 +99,23 @@ def look_at_0_2(client: Client, made: dict, notes: Path) -> dict:
     found["ran twice"] = [key for key, count in runs.items() if count > 1]
     must_not_run = [*made["done"], *made["tenants_done"], made["cancelled"], made["doubted"], *ahead]
     found["ran and must not"] = [key for key in must_not_run if key in runs]
+    return found
+
+
+def look_at_0_3(client: Client, made: dict, notes: Path) -> dict:
+    """This cluster holds the same kinds of tasks as that of 0.2, and also ordered, batched and typed ones."""
+    for handler in ("typed", "ordered", "batched"):
+        client.resume(f"handler:{handler}")
+    ordered = made["ordered"]
+    added = [made["typed"], *made["batched"], *(key for keys in ordered.values() for key in keys)]
+    client.wait(added, WITHIN_S)
+    found = look_at_0_2(client, made, notes)
+    runs = [(name, int(key)) for name, key in map(str.split, notes.read_text().splitlines())]
+    found["never ran"] += sorted(set(added) - {key for _, key in runs})
+    found["typed result"] = client.result(made["typed"])
+    found["out of order"] = [
+        order for order, keys in ordered.items() if [key for name, key in runs if name == f"ordered-{order}"] != keys
+    ]
     return found
 
 

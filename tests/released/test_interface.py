@@ -16,7 +16,13 @@ RELEASES = sorted(Path(__file__).parent.glob("*.json"))
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
 def test_nothing_that_a_release_offered_is_gone_or_another(release: Path) -> None:
-    assert breaks(json.loads(release.read_text()), json.loads(json.dumps(describe()))) == []
+    released = json.loads(release.read_text())
+    assert breaks(released, json.loads(json.dumps(describe(released.get("documented", ()))))) == []
+
+
+def test_a_documented_path_that_cannot_be_imported_is_left_out() -> None:
+    paths = ["quorate.cluster.values.task.NewTask", "quorate.cluster.values.task.Gone", "quorate.cluster.gone.NewTask"]
+    assert list(describe(paths)["documented"]) == paths[:1]
 
 
 def test_a_break_is_found() -> None:

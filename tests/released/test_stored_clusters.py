@@ -20,10 +20,15 @@ HERE = Path(__file__).parent
 STORED_AT = {
     "0.1": Path("/tmp/quorate-capsule"),
     "0.2": Path("/tmp/quorate-capsule-2"),
+    "0.3": Path("/tmp/quorate-capsule-3"),
 }  # clusters remember their paths
 DELAYED_UNTIL = date(2027, 12, 1)  # the stored delays, retries and results end some days after this
 # Each cluster's longest delay and its idempotency key end one year after it was stored.
-YEAR_ENDS_AT = {"0.1": datetime(2027, 12, 21, 4, 1, tzinfo=UTC), "0.2": datetime(2027, 12, 25, 18, 49, tzinfo=UTC)}
+YEAR_ENDS_AT = {
+    "0.1": datetime(2027, 12, 21, 4, 1, tzinfo=UTC),
+    "0.2": datetime(2027, 12, 25, 18, 49, tzinfo=UTC),
+    "0.3": datetime(2027, 12, 26, 23, 18, tzinfo=UTC),
+}
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
 
@@ -61,8 +66,11 @@ def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
     }
 
 
-def test_a_cluster_of_0_2_opens_whole(kafka_parts: None) -> None:
-    found = opened("0.2", STORED_AT["0.2"])
+@pytest.mark.parametrize(
+    ("release", "added"), [("0.2", {}), ("0.3", {"typed result": ["Parcel", 5, "Europe/Berlin"], "out of order": []})]
+)
+def test_a_later_cluster_opens_whole(kafka_parts: None, release: str, added: dict) -> None:
+    found = opened(release, STORED_AT[release])
     late_retry, result = found.pop("retrying_late"), found.pop("result")
     if date.today() < DELAYED_UNTIL:
         assert late_retry == ["retrying"]
@@ -72,7 +80,7 @@ def test_a_cluster_of_0_2_opens_whole(kafka_parts: None) -> None:
         "dead": ["dead"],
         "paused": ["waiting"],
         "queued": ["waiting"],
-        "unique value is known": datetime.now(UTC) < YEAR_ENDS_AT["0.2"],
+        "unique value is known": datetime.now(UTC) < YEAR_ENDS_AT[release],
         "schedules": ["paused", "yearly"],
         "limits missing": [],
         "were waiting": ["done"],
@@ -82,4 +90,5 @@ def test_a_cluster_of_0_2_opens_whole(kafka_parts: None) -> None:
         "never ran": [],
         "ran twice": [],
         "ran and must not": [],
+        **added,
     }

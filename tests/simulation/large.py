@@ -14,7 +14,7 @@ import sys
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.engine.members.votes import VoterReplacement
+from quorate.cluster.node.members.votes import VoterReplacement
 from quorate.consensus import operations
 from tests.simulation.checkers.calls import CallRecord
 from tests.simulation.checkers.raft import Violation

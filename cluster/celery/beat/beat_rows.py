@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from quorate.cluster.celery.beat.schedules import Entry, schedule_of
-from quorate.cluster.engine.schedules.fire_times import FireTimes
-from quorate.cluster.engine.schedules.schedule_check import checked
+from quorate.cluster.node.schedules.fire_times import FireTimes
+from quorate.cluster.node.schedules.schedule_check import checked
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
 

@@ -20,7 +20,7 @@ from typing import Any
 
 from quorate.cluster.celery import alias
 from quorate.cluster.celery.beat.beat_rows import Row, schedule_for
-from quorate.cluster.celery.beat.schedules import Entry, crontab, prefix_of, when
+from quorate.cluster.celery.beat.schedules import Entry, crontab, prefix_of, warn_of_ignored_keys, when
 from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
 from quorate.cluster.celery.publishing.submits import Application
@@ -81,7 +81,9 @@ class DatabaseSchedules:
     def store(self, entries: Iterable[Entry], zone: str) -> None:
         """Write the entries of `beat_schedule` to their rows, as Celery's scheduler does when it starts."""
         models, dumps = _models(), import_module("kombu.utils.json").dumps
+        columns = {column.name for column in models.PeriodicTask._meta.fields}
         for entry in entries:
+            warn_of_ignored_keys(entry, used=columns)
             expires = entry.options.get("expire_seconds", entry.options.get("expires"))
             values = {
                 **dict.fromkeys(("interval", "crontab", "solar", "clocked")),
@@ -92,6 +94,8 @@ class DatabaseSchedules:
                 "priority": entry.options.get("priority"),
                 "expire_seconds": expires.total_seconds() if isinstance(expires, timedelta) else expires,
             }
+            # As in django-celery-beat, further keys go to the row. They do not override a value from `options`.
+            values |= {key: value for key, value in entry.columns.items() if key in columns and values.get(key) is None}
             models.PeriodicTask.objects.update_or_create(name=entry.name, defaults=values)
 
     def sync(self) -> None:
@@ -200,16 +204,16 @@ def _timing_columns(schedule: object, zone: str) -> dict[str, Any]:
 
     An equal instance is reused. `get_or_create` is avoided because the table may contain duplicates.
     """
-    options = when(schedule, zone)  # has either a "cron" expression or an interval, "every_s"
     values: dict[str, Any] = {}
-    if "cron" in options:
+    if isinstance(schedule, crontab):
         names = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
         field, model = "crontab", _models().CrontabSchedule
-        values.update(zip(names, options["cron"].split(), strict=True), timezone=zone)
+        values.update(zip(names, schedule._fields, strict=True), timezone=zone)
     else:
         field, model = "interval", _models().IntervalSchedule
-        unit, per_s = ("seconds", 1) if options["every_s"].is_integer() else ("microseconds", 1_000_000)
-        values.update(every=round(options["every_s"] * per_s), period=unit)
+        every_s = when(schedule, zone)["every_s"]
+        unit, per_s = ("seconds", 1) if every_s.is_integer() else ("microseconds", 1_000_000)
+        values.update(every=round(every_s * per_s), period=unit)
     return {field: model.objects.filter(**values).first() or model.objects.create(**values)}
 
 

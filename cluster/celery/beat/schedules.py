@@ -2,17 +2,19 @@
 
 Celery fires when both the day of the month and the day of the week match. Cron fires when either matches, unless one of
 the two fields starts with a star. To get Celery's behavior, one field is prefixed with a star term that matches no
-additional day: `*/31`, for example, matches only the first day of the month.
+additional day: `*/31`, for example, matches only the first day of the month. If neither field has such a term, the
+days of the week are limited to certain weeks instead: `2#2` is the second Tuesday, which is never the first day.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.loading.task_options import priority_name
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
 Spec = int | str | Iterable[int]
 WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+ENTRY_KEYS = ("task", "schedule", "args", "kwargs", "options", "relative")  # those that Celery itself knows
 
 
 class InvalidSchedule(Refused, ValueError):
@@ -125,7 +128,7 @@ class crontab(BaseSchedule):
     Each field is a number, a collection of numbers, or cron syntax such as "*/15" or "mon-fri".
 
     Raises:
-        Refused: A field is invalid, or cron cannot express the combination of `day_of_month` and `day_of_week`.
+        Refused: A field is invalid.
     """
 
     def __init__(
@@ -143,20 +146,35 @@ class crontab(BaseSchedule):
         self.minute, self.hour = MINUTE.numbers(minute), HOUR.numbers(hour)
         self.day_of_week, self.day_of_month = DAY_OF_WEEK.numbers(day_of_week), DAY_OF_MONTH.numbers(day_of_month)
         self.month_of_year = MONTH_OF_YEAR.numbers(month_of_year)
-        weekdays, days = DAY_OF_WEEK.text(day_of_week), DAY_OF_MONTH.text(day_of_month)
-        # Make cron require both day fields (see the module docstring). `*/31` matches only day 1 and `*/7` only Sunday,
-        # so each can be used only if its field already includes that day.
+        # The fields in cron's order, but with Celery's meaning.
+        self._fields = (
+            MINUTE.text(minute),
+            HOUR.text(hour),
+            DAY_OF_MONTH.text(day_of_month),
+            MONTH_OF_YEAR.text(month_of_year),
+            DAY_OF_WEEK.text(day_of_week),
+        )
+
+    @property
+    def text(self) -> str:
+        """The equivalent cron expression. Raises `Refused` if cron cannot express the combination of the day fields."""
+        minutes, hours, days, months, weekdays = self._fields
+        # Make cron require both day fields (see the module docstring). `*/31` matches only day 1 and `*/7` only Sunday.
         if not weekdays.startswith("*") and not days.startswith("*"):
             if 1 in self.day_of_month:
                 days = f"*/31,{days}"
             elif 0 in self.day_of_week:
                 weekdays = f"*/7,{weekdays}"
+            elif min(self.day_of_month) > 7:
+                weeks = sorted({(day + 6) // 7 for day in self.day_of_month})
+                days = f"*/31,{days}"
+                weekdays = ",".join(f"{weekday}#{week}" for weekday in sorted(self.day_of_week) for week in weeks)
             else:
                 raise InvalidSchedule(
-                    f"crontab: cron cannot express that day_of_month={day_of_month!r} and day_of_week={day_of_week!r} must both match; "
-                    "specify one of them and check the other in the task"
+                    f"crontab: cron cannot express that day_of_month={days!r} and day_of_week={weekdays!r} must both "
+                    "match; specify one of them and check the other in the task"
                 )
-        self.text = " ".join((MINUTE.text(minute), HOUR.text(hour), days, MONTH_OF_YEAR.text(month_of_year), weekdays))
+        return " ".join((minutes, hours, days, months, weekdays))
 
     @classmethod
     def from_string(cls, text: str) -> crontab:
@@ -165,13 +183,13 @@ class crontab(BaseSchedule):
         return cls(minute, hour, day_of_week, day_of_month, month_of_year)
 
     def __repr__(self) -> str:
-        return f"<crontab: {self.text}>"
+        return f"<crontab: {' '.join(self._fields)}>"
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, crontab) and other.text == self.text
+        return isinstance(other, crontab) and other._fields == self._fields
 
     def __hash__(self) -> int:
-        return hash(self.text)
+        return hash(self._fields)
 
 
 class schedule(BaseSchedule):
@@ -197,7 +215,13 @@ def when(spec: object, zone: str) -> ScheduleOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """One entry of `beat_schedule`. `when` is its `schedule`, and `options` are its tasks' `apply_async` options."""
+    """One entry of `beat_schedule`.
+
+    Attributes:
+        when: Its `schedule`.
+        options: The `apply_async` options of its tasks.
+        columns: The keys that only django-celery-beat knows, such as `enabled` and `one_off`.
+    """
 
     name: str
     task: str
@@ -205,6 +229,7 @@ class Entry:
     args: tuple[Any, ...] = ()
     kwargs: Mapping[str, Any] = field(default_factory=dict)
     options: Mapping[str, Any] = field(default_factory=dict)
+    columns: Mapping[str, Any] = field(default_factory=dict)
 
 
 def entry_of(name: str, definition: Mapping[str, Any]) -> Entry:
@@ -219,7 +244,15 @@ def entry_of(name: str, definition: Mapping[str, Any]) -> Entry:
         args=tuple(definition.get("args") or ()),
         kwargs=definition.get("kwargs") or {},
         options=definition.get("options") or {},
+        columns={key: value for key, value in definition.items() if key not in ENTRY_KEYS},
     )
+
+
+def warn_of_ignored_keys(entry: Entry, used: Collection[str]) -> None:
+    """Warn about each of the entry's `columns` that is not in `used`."""
+    for key in entry.columns:
+        if key not in used:
+            warn_once(f"beat_schedule[{entry.name!r}]: the key {key!r} is ignored")
 
 
 def schedule_of(entry: Entry, prefix: str, zone: str) -> Schedule:

@@ -17,12 +17,13 @@ from typing import Any
 
 from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.loading.pydantic_tasks import with_pydantic_validation
-from quorate.cluster.celery.loading.task_options import handler_options, mentions_retry
+from quorate.cluster.celery.loading.task_options import handler_options, mentions_retry, time_limit_of
 from quorate.cluster.celery.publishing.submits import Application
 from quorate.cluster.celery.running.worker_run import WorkerRun
 from quorate.cluster.celery.task import Task
 from quorate.executor import Context, handler
 from quorate.executor.handlers.declared_functions import note_function
+from quorate.executor.handlers.registry import set_time_limit
 
 MAIN = "__main__"
 
@@ -79,7 +80,8 @@ def declare(task: Task, find: Callable[[], Task]) -> None:
         warn_once(warning)
     task.may_repeat = options.keywords["guarantee"] == "at-least-once"  # whether a second attempt is allowed
     handler(**options.keywords)(_handler_function(task, find))
-    note_function(task, task.name, None)  # lets `Client.submit` accept the task object
+    set_time_limit(task.name, time_limit_of(task, task.app.conf.known))
+    note_function(task, task.name)  # lets `Client.submit` accept the task object
 
 
 def _handler_function(task: Task, find: Callable[[], Task]) -> Callable[..., Any]:

@@ -9,10 +9,12 @@ from importlib import import_module
 from types import NoneType
 from typing import Any, Optional, get_args, get_type_hints
 
+from quorate.executor.annotations import signature_of
+
 
 def with_pydantic_validation(function: Callable[..., Any], options: Mapping[str, Any]) -> Callable[..., Any]:
     """Wrap `function` to validate the arguments that are annotated with a model, and to dump a returned model."""
-    base, signature = import_module("pydantic").BaseModel, inspect.signature(function)
+    base, signature = import_module("pydantic").BaseModel, signature_of(function)
     validation = {"strict": options.get("pydantic_strict", False), "context": options.get("pydantic_context")}
     dumping = {"mode": "json", **(options.get("pydantic_dump_kwargs") or {})}
 
@@ -21,7 +23,7 @@ def with_pydantic_validation(function: Callable[..., Any], options: Mapping[str,
         try:
             return get_type_hints(function)
         except NameError:  # a type that is imported only for type checking
-            return function.__annotations__
+            return {name: parameter.annotation for name, parameter in signature.parameters.items()}
 
     def validated(hint: Any, value: Any) -> Any:
         """Return `value` as an instance of the model in `hint`, or unchanged if `hint` is not a model."""

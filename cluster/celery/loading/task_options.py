@@ -20,6 +20,7 @@ from typing import Any, NamedTuple, Protocol
 
 from quorate.cluster.values.errors import Refused
 from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
+from quorate.executor.handlers.declaration import TimeLimit
 from quorate.executor.retries import ATTEMPTS_MAX
 
 CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
@@ -45,6 +46,10 @@ class TaskOptions(Protocol):
     reject_on_worker_lost: bool | None
     soft_time_limit: float | None
     time_limit: float | None
+
+
+class SoftTimeLimitExceeded(TimeLimitExceeded, Exception):
+    """Raised in a task at its `soft_time_limit`. As in Celery, `except Exception` catches it."""
 
 
 class HandlerOptions(NamedTuple):
@@ -83,6 +88,13 @@ def handler_options(task: TaskOptions, setting: Callable[[str], Any]) -> Handler
         },
         warnings,
     )
+
+
+def time_limit_of(task: TaskOptions, setting: Callable[[str], Any]) -> TimeLimit:
+    """Return the option that limits the task's run time, and the exception that the task receives at that limit."""
+    if task.soft_time_limit or setting("task_soft_time_limit"):
+        return TimeLimit("soft_time_limit", SoftTimeLimitExceeded)
+    return TimeLimit("time_limit")
 
 
 def starts_per_s(rate_limit: str | float | None) -> float | None:

@@ -15,20 +15,21 @@ from datetime import datetime, time
 from typing import Any, NamedTuple
 
 from quorate.cluster.celery import states
-from quorate.executor.encoding.payload import DEPTH_MAX
-from quorate.executor.encoding.plain_values import nearest_value
+from quorate.cluster.values.errors import Refused
+from quorate.executor.encoding.plain_values import DEPTH_MAX, nearest_value
 
 # Reserved keyword arguments. A worker removes them before it calls the task.
 RETRIES = "celery:retries"  # an offset: Celery's `request.retries` is the number of earlier attempts plus this
 REDELIVERED = "celery:redelivered"  # the previous attempt raised `Reject(requeue=True)`
 TAGGED = "celery:tagged"  # the arguments contain tagged values
 
-# A tagged value is `{TYPE: a key of DECODERS, VALUE: text}`. A wrapped result is `{STATE: state, VALUE: value}`.
+# A tagged value is `{TYPE: a key of DECODERS, VALUE: its data}`. A wrapped result is `{STATE: state, VALUE: value}`.
 TYPE, STATE, VALUE = "celery:type", "celery:state", "value"
-DECODERS: dict[str, Callable[[str], object]] = {
+DECODERS: dict[str, Callable[[Any], object]] = {
     "datetime": datetime.fromisoformat,
     "time": time.fromisoformat,
     "int": lambda text: int(text, 16),
+    "escaped": lambda pairs: {name: _decoded(item) for name, item in dict(pairs).items()},  # only looks like a tag
 }
 _PLAIN = frozenset({type(None), bool, float, str, bytes})
 
@@ -59,13 +60,17 @@ class _Encoder:
     def __init__(self, *, is_json: bool, is_result: bool = False) -> None:
         self._is_json, self._is_result = is_json, is_result
         self.has_tags = False
+        self.lookalikes: list[dict[object, Any]] = []  # the converted dictionaries that would be read as tags
 
     def encode(self, value: Any, depth: int = 0) -> Any:
         """Convert `value`. Anything unknown is returned unchanged, for the payload encoder to accept or refuse."""
         if type(value) in _PLAIN or depth > DEPTH_MAX:
             return value
         if isinstance(value, Mapping):
-            return {self._key(key): self.encode(item, depth + 1) for key, item in value.items()}
+            encoded = {self._key(key): self.encode(item, depth + 1) for key, item in value.items()}
+            if TYPE in encoded and _decoded_tag(encoded) is not None:
+                self.lookalikes.append(encoded)
+            return encoded
         if isinstance(value, list | tuple):
             return [self.encode(item, depth + 1) for item in value]
         if isinstance(value, int):
@@ -81,6 +86,11 @@ class _Encoder:
         if self._is_result and (plain := nearest_value(value)) is not value:
             return self.encode(plain, depth + 1)
         return value
+
+    def escape_lookalikes(self) -> None:
+        """Protect the `lookalikes` in place. This is needed only if the reader is going to decode tags."""
+        for one in self.lookalikes:
+            one.update({TYPE: "escaped", VALUE: [list(pair) for pair in one.items()]})
 
     def _key(self, key: object) -> object:
         is_converted = self._is_json and (key is None or isinstance(key, int | float))
@@ -102,18 +112,31 @@ def _decoded(value: Any) -> Any:
         return [_decoded(item) for item in value]
     if not isinstance(value, dict):
         return value
-    if value.keys() == {TYPE, VALUE}:
-        with suppress(KeyError, TypeError, ValueError):
-            return DECODERS[value[TYPE]](value[VALUE])
+    if (decoded := _decoded_tag(value)) is not None:
+        return decoded
     return {key: _decoded(item) for key, item in value.items()}
 
 
+def _decoded_tag(value: dict[Any, Any]) -> object:
+    """Return the value of a tagged dictionary, or None if it is not a valid tag."""
+    if value.keys() == {TYPE, VALUE}:
+        with suppress(KeyError, TypeError, ValueError):
+            return DECODERS[value[TYPE]](value[VALUE])
+    return None
+
+
 def dump_call(call: StoredCall, *, is_json: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Return the arguments to store for `call`. `is_json` converts dictionary keys to strings."""
+    """Return the arguments to store for `call`. `is_json` converts dictionary keys to strings. Raises `Refused`."""
     encoder = _Encoder(is_json=is_json)
     args = tuple(encoder.encode(call.args))
     kwargs = {name: encoder.encode(value) for name, value in call.kwargs.items()}
-    reserved = {RETRIES: call.retries, REDELIVERED: call.is_redelivered, TAGGED: encoder.has_tags}
+    reserved: dict[str, object] = {RETRIES: call.retries, REDELIVERED: call.is_redelivered, TAGGED: encoder.has_tags}
+    if taken := reserved.keys() & kwargs.keys():
+        raise Refused(f"the keyword argument {min(taken)!r} is reserved; choose another name")
+    if encoder.has_tags and encoder.lookalikes:
+        encoder.escape_lookalikes()
+        # Version 0.3 cannot unescape. A list for this number makes its workers fail the task instead of running it.
+        reserved[RETRIES] = [call.retries]
     return args, kwargs | {name: value for name, value in reserved.items() if value}
 
 
@@ -122,8 +145,8 @@ def load_call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> StoredCall:
     positional, named = list(args), dict(kwargs)
     retries, is_redelivered = named.pop(RETRIES, 0), named.pop(REDELIVERED, False)
     if named.pop(TAGGED, False):
-        positional, named = _decoded(positional), _decoded(named)
-    return StoredCall(positional, named, retries, is_redelivered)
+        positional, named = _decoded(positional), {name: _decoded(value) for name, value in named.items()}
+    return StoredCall(positional, named, retries[0] if type(retries) is list and retries else retries, is_redelivered)
 
 
 def dump_result(result: StoredResult, *, is_json: bool) -> Any:
@@ -132,6 +155,7 @@ def dump_result(result: StoredResult, *, is_json: bool) -> Any:
     value = encoder.encode(result.value)
     if result.state == states.SUCCESS and not encoder.has_tags and not _is_wrapper(value):
         return value
+    encoder.escape_lookalikes()
     return {STATE: result.state, VALUE: value}
 
 

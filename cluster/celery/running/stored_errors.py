@@ -31,8 +31,7 @@ _EXPIRED_RETRY = re.compile(r"attempt \d+ expired")  # how a node's error for an
 class TimeLimitExceeded(TaskTimedOut, exceptions.TimeLimitExceeded):
     """Raised by `get()` for a task that exceeded its time limit.
 
-    `except SoftTimeLimitExceeded` catches it. So does `except Exception`, which does not catch the exception that is
-    raised inside the task, because that one is a `BaseException`.
+    Both `except SoftTimeLimitExceeded` and `except Exception` catch it.
     """
 
 

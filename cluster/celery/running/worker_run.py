@@ -20,7 +20,7 @@ from quorate.cluster.celery.running.request import Request
 from quorate.cluster.celery.running.stored_errors import note_arguments
 from quorate.cluster.celery.signaling import signals
 from quorate.cluster.celery.task import Task
-from quorate.executor import Context, PayloadError, RetryLater, decode_arguments, encode_arguments
+from quorate.executor import Context, PayloadError, RetryLater, TimeLimitExceeded, decode_arguments, encode_arguments
 from quorate.executor.worker_process.lazy_results import unfinished_work
 
 EXPIRED = "it expired before it was due"
@@ -109,7 +109,7 @@ class WorkerRun:
                 return self._serialized(state or states.PENDING, meta)
             # The task reported FAILURE with `update_state` before it raised `Ignore`, so it fails.
             error = meta if isinstance(meta, Exception) else TaskError(str(meta))
-        if not isinstance(error, RetryLater):
+        if not isinstance(error, RetryLater | TimeLimitExceeded):
             note_arguments(error)  # lets `AsyncResult.get` rebuild the exception
         raise error
 
@@ -126,6 +126,8 @@ class WorkerRun:
         result = StoredResult(state, value)
         try:
             return dump_result(result, is_json=self._task.app.conf.result_serializer == "json")
+        except TimeLimitExceeded:
+            raise
         except Exception:
             # The value's own code raised during serialization. The task has already had its effect, so return the
             # value as it is, and let the worker report it as an unusable result.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import logging
 import threading
 from collections.abc import Callable, Hashable
@@ -10,6 +9,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from quorate.cluster.celery.differences import warn_once
+from quorate.executor.annotations import signature_of
 
 Receiver = Callable[..., Any]
 
@@ -116,7 +116,7 @@ class ApplicationSignal(Signal):
 
     def _call(self, receiver: Receiver, sender: object, named: dict[str, Any]) -> Any:
         try:
-            inspect.signature(receiver).bind(signal=self, sender=sender, **named)
+            signature_of(receiver).bind(signal=self, sender=sender, **named)
         except TypeError:  # a receiver may take the application as its only argument
             return receiver(sender)
         return receiver(signal=self, sender=sender, **named)

@@ -56,8 +56,8 @@ def find_lost(history: History) -> list[Violation]:
     violations: list[Violation] = []
     for submit in durable_submits(history):
         state = history.states.get(submit.key, TaskState.UNKNOWN)
-        if submit.task_type is TaskType.USER_HANDLER:
-            is_lost = state is TaskState.UNKNOWN  # `find_wrong_user_effects` checks the effects
+        if submit.task_type in (TaskType.USER_HANDLER, TaskType.RETRIED):
+            is_lost = state is TaskState.UNKNOWN  # their own checkers count the effects
         elif submit.task_type is TaskType.CANCELLED:
             is_lost = (
                 submit.key not in with_effects
@@ -152,6 +152,24 @@ def find_duplicate_moved_effects(history: History) -> list[Violation]:
     to the only node that has their handler.
     """
     return _duplicate_effects(history, TaskType.BACKLOGGED) + _duplicate_effects(history, TaskType.SPECIAL)
+
+
+def find_duplicate_batched_effects(history: History) -> list[Violation]:
+    return _duplicate_effects(history, TaskType.BATCHED)
+
+
+def find_duplicate_remote_effects(history: History) -> list[Violation]:
+    return _duplicate_effects(history, TaskType.REMOTE)
+
+
+def find_wrong_dead_retries(history: History) -> list[Violation]:
+    """Find tasks that did not take effect exactly once, together with their retries from the dead-letter queue."""
+    counts = Counter(effect.number for effect in history.effects if effect.task_type is TaskType.RETRIED)
+    return [
+        Violation(message=f"task {submit.key} and its retries took effect {count} times", keys=(submit.key,))
+        for submit in durable_submits(history)
+        if submit.task_type is TaskType.RETRIED and (count := counts[submit.number]) != 1
+    ]
 
 
 def _duplicate_effects(history: History, task_type: TaskType) -> list[Violation]:

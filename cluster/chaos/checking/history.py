@@ -36,6 +36,10 @@ class TaskType(enum.Enum):
     LIMITED = "limited"  # under a cluster-wide concurrency limit
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
     SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the others pass these tasks to it
+    BATCHED = "batched"  # exactly-once, with a batch handler whose calls sometimes fail after their effects
+    REMOTE = "remote"  # exactly-once, on remote workers, which outlive their node
+    # Exactly-once, with the default policy for poison tasks. Some fail permanently, and an operator retries them.
+    RETRIED = "retried"
     ORDER_KEY = "sequenced"  # with one of a few order keys; tasks that share one run in submit order
     OUTBOX = "ordered"  # submitted through the outbox by an order; unrelated to order keys
     SCHEDULED = "scheduled"  # created by a schedule, one per firing
@@ -146,6 +150,7 @@ class History:
         concurrency_limit: How many tasks of the type `LIMITED` may run concurrently.
         leaks: Descriptions of leaked resources.
         offset_samples: The samples of which tasks a crash would have redelivered, oldest first.
+        dead_retries: How many dead tasks were retried.
         backlog_released_s: When the rate limit of the backlog was cleared.
     """
 
@@ -172,4 +177,5 @@ class History:
     concurrency_limit: int = 0
     leaks: Sequence[str] = ()
     offset_samples: Sequence[OffsetSample] = ()
+    dead_retries: int = 0
     backlog_released_s: float = 0.0

@@ -42,6 +42,15 @@ INVARIANTS: dict[str, Invariant] = {
     "backlogged and lent exactly-once tasks have one effect": Invariant(
         "Backlogged and lent exactly-once tasks take effect once", checkers.find_duplicate_moved_effects
     ),
+    "batched exactly-once tasks have one effect": Invariant(
+        "Exactly-once tasks of a batch handler take effect once", checkers.find_duplicate_batched_effects
+    ),
+    "remote exactly-once tasks have one effect": Invariant(
+        "Exactly-once tasks on remote workers take effect once", checkers.find_duplicate_remote_effects
+    ),
+    "a dead task and its retries have one effect": Invariant(
+        "A dead exactly-once task and its retries take effect once", checkers.find_wrong_dead_retries
+    ),
     "at-most-once tasks never run twice": Invariant(
         "At-most-once tasks never run twice", checkers.find_repeated_at_most_once
     ),

@@ -16,7 +16,8 @@ from quorate.cluster.chaos.checking.history import AcceptedSubmit, Effect, Histo
 from quorate.cluster.values.task import Cancellation, TaskState
 
 FINAL_STATES = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
-MAY_HAVE_NO_EFFECT = (TaskType.AT_MOST_ONCE, TaskType.CANCELLED, TaskType.USER_HANDLER)
+# The effect of a `RETRIED` task may have the key of its retry.
+MAY_HAVE_NO_EFFECT = (TaskType.AT_MOST_ONCE, TaskType.CANCELLED, TaskType.USER_HANDLER, TaskType.RETRIED)
 REPLICATION_S = 1.0  # time within which a record is replicated to the other brokers
 # How long after the start of a failover the dying broker's acknowledgments can still arrive. The fault lets that broker
 # run for half a second while the others are paused, and its last responses are then still in transit.

@@ -1,8 +1,8 @@
 """Defines the handlers of the chaos workload, which record their effects outside the cluster.
 
 A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. A task's *effect* is a line in a file
-or a bank transfer. Most tasks sleep before and after their effect, so that faults occur on both sides of it. Except for
-at-most-once tasks, the retry limit is very high, so a permanent failure means that the cluster gave up on a task.
+or a bank transfer. Most tasks sleep before and after their effect, so that faults occur on both sides of it. The limit
+of `RETRY` is very high, so a permanent failure under that policy means that the cluster gave up on a task.
 
 An exactly-once handler has a *check*: a function that gets the same arguments and reports whether the effect has
 already happened. The cluster calls it before it repeats an interrupted run. `lane` is the handler's cost class, which
@@ -17,20 +17,14 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
 from quorate.cluster.chaos.checking.history import TaskType, Transfer
 from quorate.cluster.chaos.load.bank import connect, transfer
+from quorate.cluster.chaos.load.effects import LINE_CHECK, RETRY, SETTLE_S, has_line, now_s, write_effect
 from quorate.cluster.chaos.load.workload import BANK_VARIABLE, SPECIAL_VARIABLE
-from quorate.executor import Context, Retry, checks, handler
-
-MANY_RETRIES = Retry(max_attempts=1000, base_s=0.1, cap_s=2.0)
-# The run kills nodes and workers, so `TaskDied` is never the task's fault.
-RETRY = replace(MANY_RETRIES, on={"TaskDied": MANY_RETRIES})
-# How long a check allows for late writes of an interrupted run. It is short: a process that has exited writes no more.
-SETTLE_S = 0.1
+from quorate.executor import Batch, Call, Context, Retry, checks, handler
 
 
 @handler(lane="cpu-short", guarantee="at-least-once", retry=RETRY)
@@ -48,7 +42,7 @@ def chaos_limited(effects: str, task_type: str, number: int, work_s: float, cont
     """Sleep, then record an effect with its start time, which shows how many of these tasks ran concurrently."""
     began_s = now_s()
     time.sleep(work_s)
-    _write_effect(effects, task_type, number, context, f" {began_s:.6f}")
+    write_effect(effects, task_type, number, context, f" {began_s:.6f}")
 
 
 @handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
@@ -73,7 +67,7 @@ def has_tick(effects: str, fire_time: datetime, context: Context) -> bool:
 @handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_tick, settle_s=SETTLE_S), retry=RETRY)
 def chaos_tick(effects: str, fire_time: datetime, context: Context) -> None:
     """Record one firing of the run's schedule, numbered by its fire time in milliseconds."""
-    _write_effect(effects, TaskType.SCHEDULED.value, _number_of(fire_time), context)
+    write_effect(effects, TaskType.SCHEDULED.value, _number_of(fire_time), context)
 
 
 def _number_of(fire_time: datetime) -> int:
@@ -87,57 +81,62 @@ def chaos_burden(data: bytes) -> None:
 
 def _append(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     time.sleep(work_s / 2)
-    _write_effect(effects, task_type, number, context)
+    write_effect(effects, task_type, number, context)
     time.sleep(work_s / 2)
 
 
-def now_s() -> float:
-    """Return the machine's real time. `time.time` is subject to the node's clock faults."""
-    return time.clock_gettime(time.CLOCK_REALTIME)
-
-
-def _write_effect(effects: str, task_type: str, number: int, context: Context, suffix: str = "") -> None:
-    file = os.open(effects, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
-    try:
-        os.write(file, f"{now_s():.6f} {context.key} {number} {task_type}{suffix}\n".encode())  # one atomic append
-    finally:
-        os.close(file)
-
-
-def has_line(effects: str, task_type: str, number: int, work_s: float, context: Context) -> bool:
-    """Return whether this task's line is in the effects file. This is the check of several handlers."""
-    file = Path(effects)
-    return file.exists() and f" {context.key} {number} {task_type}\n" in file.read_text()
-
-
-@handler(lane="io-long", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
+@handler(lane="io-long", guarantee="exactly-once", check=LINE_CHECK, retry=RETRY)
 async def chaos_slow(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     """Sleep, then record an effect. Nothing rejects an older attempt's write, so concurrent attempts record two."""
     await asyncio.sleep(work_s)
-    _write_effect(effects, task_type, number, context)
+    write_effect(effects, task_type, number, context)
 
 
-@handler(lane="cpu-short", guarantee="exactly-once", check=checks.callback(has_line, settle_s=SETTLE_S), retry=RETRY)
+@handler(lane="cpu-short", guarantee="exactly-once", check=LINE_CHECK, retry=RETRY)
 def chaos_backlogged(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     """Record an effect after waiting for a long time behind a rate limit.
 
     The cluster copies long-waiting tasks to the end of their Kafka partition. Running both the original and the copy
     would record two effects.
     """
-    _write_effect(effects, task_type, number, context)
+    write_effect(effects, task_type, number, context)
 
 
-def has_special_line(
-    effects: str, task_type: str, number: int, work_s: float, padding: bytes, context: Context
-) -> bool:
-    return has_line(effects, task_type, number, work_s, context)
+@handler(lane="cpu-short", guarantee="exactly-once", check=LINE_CHECK, retry=RETRY, batch=Batch(size=16, wait_s=0.5))
+def chaos_batched(calls: list[Call]) -> None:
+    """Record the effects in turn. A failing task ends the call, so only some of the tasks have had theirs."""
+    for call in calls:
+        effects, task_type, number, work_s = call.args
+        _append(effects, task_type, number, work_s, call.context)
+        if call.kwargs["is_failing"]:
+            raise ConnectionError("the call fails on purpose")
+
+
+@handler(lane="io-long", guarantee="exactly-once", check=LINE_CHECK, retry=Retry(never=(PermissionError,)))
+async def chaos_retried(effects: str, task_type: str, number: int, work_s: float, fails: str, context: Context) -> None:
+    """Fail permanently "before" or "after" the effect, or "never". The retry of the dead task does not fail.
+
+    The policy for poison tasks is the default one, so repeated faults make these tasks suspects.
+    """
+    await asyncio.sleep(work_s)
+    if fails == "before":
+        _fail_once(effects, number)
+    write_effect(effects, task_type, number, context)
+    if fails == "after":
+        _fail_once(effects, number)
+
+
+def _fail_once(effects: str, number: int) -> None:
+    marker = Path(effects).with_name("cluster") / "failed" / str(number)
+    if not marker.exists():
+        marker.mkdir(parents=True)
+        raise PermissionError("the task fails permanently on purpose")
 
 
 # Only one node has this handler, so the other nodes must pass (*lend*) its tasks to that node.
 if os.environ.get(SPECIAL_VARIABLE):
-    special_check = checks.callback(has_special_line, settle_s=SETTLE_S)
 
-    @handler(lane="cpu-short", guarantee="exactly-once", check=special_check, retry=RETRY)
+    @handler(lane="cpu-short", guarantee="exactly-once", check=LINE_CHECK, retry=RETRY)
     def chaos_special(
         effects: str, task_type: str, number: int, work_s: float, padding: bytes, context: Context
     ) -> None:

@@ -34,6 +34,9 @@ WEIGHTS = {
     TaskType.BACKLOGGED: 4,  # these arrive slightly faster than their rate limit lets them run
     TaskType.SPECIAL: 8,
     TaskType.ORDER_KEY: 8,
+    TaskType.BATCHED: 15,
+    TaskType.REMOTE: 3,
+    TaskType.RETRIED: 4,
     TaskType.USER_HANDLER: 20,  # only if the user gave a handler
 }
 
@@ -55,7 +58,9 @@ LIMITED_S = 0.1  # their duration
 # ORDER_KEY tasks that have the same `NewTask.order_key` must run one at a time, in submit order.
 ORDER_KEYS = 4  # the number of different order keys
 ORDERED_TASK_S = 0.05  # the duration of each task
-FAILING_SHARE = 0.1  # the fraction of these tasks that fail their first attempt
+
+FAILING_SHARE = 0.1  # the fraction of ORDER_KEY and BATCHED tasks that fail their first attempt
+REMOTE_S, RETRIED_S = (0.1, 4.0), (0.1, 6.0)  # the ranges of the durations of these types
 
 # BACKLOGGED tasks wait behind a rate limit until the faults are over.
 BACKLOG_TASKS = 3000  # how many are submitted before the first fault
@@ -95,6 +100,17 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
             step = encode_arguments((str(effects), number, ORDERED_TASK_S, is_failing), {})
             name, order_key = rng.choice(("chaos_step", "chaos_long_step")), f"order-{rng.randrange(ORDER_KEYS)}"
             return task_type, NewTask(handler=name, arguments=step, order_key=order_key)
+        case TaskType.BATCHED:
+            batched = (str(effects), task_type.value, number, work_s)
+            failing = {"is_failing": rng.random() < FAILING_SHARE}
+            return task_type, NewTask(handler="chaos_batched", arguments=encode_arguments(batched, failing))
+        case TaskType.REMOTE:
+            remote = (str(effects), task_type.value, number, round(rng.uniform(*REMOTE_S), 3))
+            return task_type, NewTask(handler="chaos_remote", arguments=encode_arguments(remote, {}))
+        case TaskType.RETRIED:
+            retried = (str(effects), task_type.value, number, round(rng.uniform(*RETRIED_S), 3))
+            fails = {"fails": rng.choice(("before", "after", "never"))}
+            return task_type, NewTask(handler="chaos_retried", arguments=encode_arguments(retried, fails))
         case TaskType.LIMITED:
             limited = (str(effects), task_type.value, number, LIMITED_S)
             return task_type, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))

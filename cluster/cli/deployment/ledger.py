@@ -110,7 +110,7 @@ def restore(
 
 def _read(path: Path) -> StoredLedger:
     """Load the ledger from a node's data directory, a ledger directory or a backup file. Raises `SettingsError`."""
-    from quorate.cluster.engine.tables.all_tables import new_tables
+    from quorate.cluster.node.all_tables import new_tables
     from quorate.consensus import StoredLedger
 
     subdirectory = path / "ledger"

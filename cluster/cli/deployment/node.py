@@ -28,7 +28,7 @@ from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.monitoring.doctor import print_findings
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
-from quorate.cluster.engine.members.diagnosis import Finding, diagnose
+from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
@@ -109,10 +109,11 @@ def node(
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
     """Print the problems that would affect this node, without starting it."""
-    from quorate.cluster.node.machine import inspect_machine
+    from quorate.cluster.node.monitoring.machine import inspect_machine
     from quorate.cluster.node.start_check import start_problems
     from quorate.cluster.server.guard import Guard
     from quorate.consensus import CertificateError, TlsFiles, certificate_end
+    from quorate.executor.handlers.hooks import CHECK_VARIABLE
 
     certificate_expiry = None
     if settings.tls_dir is not None:
@@ -123,6 +124,7 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     add_cwd_to_path()
     # A handler module may create a `Client()` on import.
     os.environ.update(LocalNodeAccess(api=settings.api).variables())
+    os.environ[CHECK_VARIABLE] = "1"
     problems = [
         Finding(is_wrong=True, about=settings.name, sentence=problem) for problem in start_problems(settings, Guard.of)
     ]
@@ -212,8 +214,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         raise error_exit(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
     finally:
         with _shutdown_watchdog(within_s=settings.grace_s + SHUTDOWN_MARGIN_S):
-            server.stop(1.0)
-            running.stop(settings.grace_s)
+            running.stop(settings.grace_s, after_tasks=lambda: server.stop(1.0))  # running tasks may use the API
             if web is not None:
                 web.stop()
             _force_exit_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)

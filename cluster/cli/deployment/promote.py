@@ -13,7 +13,7 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.votes import promotion_refusal
+from quorate.cluster.node.members.votes import promotion_refusal
 from quorate.cluster.values.errors import Refused
 
 CHANGE_S = 30.0  # the default timeout of each membership change

@@ -28,7 +28,7 @@ from quorate.cluster.cli.known_handlers import HandlerOption
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, error_exit, local_time
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.outcomes.dead_search import FINAL_FAILURES
+from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView

@@ -153,8 +153,8 @@ def standard_library() -> list[Path]:
 
 def _run(folder: Path, nodes: int, console: Console) -> Report:
     """Start a broker and the nodes, run the job, audit it, and stop everything."""
+    from quorate.cluster.kafka.access.mock_broker import MockBroker  # other commands do not need Kafka
     from quorate.cluster.kafka.queries.span_reader import read_record_keys
-    from quorate.cluster.kafka.writing.producer import MockBroker  # other commands do not need Kafka
     from quorate.cluster.local.demo_handlers import open_effects  # importing it registers the demo handlers
 
     database = folder / "effects.sqlite"

@@ -13,11 +13,11 @@ from quorate.cluster.cli.local.reloading import reload_everywhere, require_live,
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.health import ledger_loss
 from quorate.cluster.local.cluster_file import is_running, read_state
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.source_watch import SourceWatch
+from quorate.cluster.node.monitoring.health import ledger_loss
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.errors import QuorateError
 from quorate.executor import Guarantee

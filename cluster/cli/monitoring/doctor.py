@@ -12,7 +12,7 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.diagnosis import Finding, diagnose
+from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.views import MachineView
 

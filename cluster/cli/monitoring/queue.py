@@ -20,7 +20,7 @@ from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, WhoOption, local_time, seconds
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.outcomes.unfinished_pages import RUNNING, STATES, WAITING
+from quorate.cluster.node.queues.unfinished_pages import RUNNING, STATES, WAITING
 from quorate.cluster.values.views import UnfinishedPage, UnfinishedView
 
 ARGUMENTS_CHARACTERS_MAX = 200  # in the table

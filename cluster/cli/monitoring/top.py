@@ -25,7 +25,7 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import NO_NODE, JsonOption, duration_option, local_time, seconds
 from quorate.cluster.cli.terminal import PlainConsole, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.activity import Activity, ClusterSample, activity
+from quorate.cluster.node.monitoring.activity import Activity, ClusterSample, activity
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import RunView, TaskFilter
 

@@ -23,5 +23,6 @@ def output(client: Client, key: KeyArgument, json_output: JsonOption = False) ->
         echo(view.text, nl=not view.text.endswith("\n"))
     if view is None:
         raise error_exit(
-            f"no output for task {key}: it wrote nothing, has not finished, or finished too long ago", EXIT_FAILED
+            f"no output for task {key}: it has written nothing, is running in a remote worker, or finished too long ago",
+            EXIT_FAILED,
         )

@@ -15,7 +15,7 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, OptionalKeysArgument, local_time
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.health import health
+from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 
@@ -28,7 +28,7 @@ def status(client: Client, keys: OptionalKeysArgument = None, json_output: JsonO
     expired.
 
     Without a key, shows the cluster's health, and exits with status 1 if a node is missing or not ready, there is
-    no leader, or a task is in doubt.
+    no leader, a task is in doubt, or a problem with Kafka or a disk holds up tasks.
     """
     if not keys:
         _print_health(client, json_output)

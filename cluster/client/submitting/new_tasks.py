@@ -21,7 +21,8 @@ from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import wall_ms
-from quorate.executor import PayloadError, encode_arguments
+from quorate.executor import PayloadError
+from quorate.executor.handlers.annotated_parameters import encode_for
 from quorate.executor.handlers.declared_functions import DeclaredFunction, declared_function
 from quorate.executor.handlers.parameters import takes_by_name
 
@@ -125,7 +126,7 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
         # `option_hint` recognizes a keyword that resembles an option, such as Celery's `countdown`.
         option_lookalikes = tuple(name for name in keywords if option_hint(name))
         return call_task(handler, args, keywords, unsure=option_lookalikes, **options)
-    _, name, parameters, _ = _declared(handler)
+    _, name, parameters, *_ = _declared(handler)
     # Catch a mistake such as `submit(mail, delay_s=5)`, where `mail` has no parameter `delay_s`. For compatibility with
     # version 0.1, the options that were added later (`NOT_SUBMIT_KEYWORDS`) are always passed on as arguments.
     for one in keywords:
@@ -166,7 +167,7 @@ def call_task(
     if type(key) is not int or not 0 <= key < 1 << 63:
         raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
     try:
-        encoded = encode_arguments(args, kwargs)
+        encoded = encode_for(handler, args, kwargs)
     except PayloadError as error:
         raise Refused(f"arguments of {handler!r}: {error}") from error
     at_ms = 0 if at is None else wall_ms(at)

@@ -21,7 +21,7 @@ class SharedConsumer:
     def __init__(self, create: Callable[[], Consumer]) -> None:
         self._create, self._lock = create, threading.Lock()
         self._consumer: Consumer | None = None
-        self._used_s = 0.0
+        self._used_s, self._is_outdated = 0.0, False
 
     @contextmanager
     def use(self, wait_s: float) -> Iterator[Consumer]:
@@ -29,12 +29,20 @@ class SharedConsumer:
         if not self._lock.acquire(timeout=max(0.0, wait_s)):
             raise KafkaException(KafkaError(KafkaError._TIMED_OUT))
         try:
+            is_outdated, self._is_outdated = self._is_outdated, False
+            if is_outdated and self._consumer is not None:
+                consumer, self._consumer = self._consumer, None
+                consumer.close()
             if self._consumer is None:
                 self._consumer = self._create()
             yield self._consumer
         finally:
             self._used_s = time.monotonic()
             self._lock.release()
+
+    def renew(self) -> None:
+        """Make the next use create another consumer. This does not wait."""
+        self._is_outdated = True
 
     def close_if_idle(self, idle_s: float = IDLE_S) -> None:
         """Close the consumer unless it is in use or was used within `idle_s`. The next use creates another."""

@@ -30,6 +30,7 @@ from functools import partial
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
+from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
@@ -40,7 +41,9 @@ from quorate.cluster.kafka.consuming.rereading import RANGE_PROPERTIES, Rereader
 from quorate.cluster.kafka.consuming.scanning import MISSING, SCAN_PROPERTIES, Scan
 from quorate.cluster.kafka.topics.completed_records import KEPT_S, CompletedRecords
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
-from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
+from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
+from quorate.cluster.kafka.writing.delivery_reports import Answer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.log_events import LogInbox, Progress, Reread
@@ -76,6 +79,7 @@ class LogScanner:
         kept_s: How long records stay in Kafka after their offset was committed.
         monitor: A consumer that the node keeps open anyway. While the keeper is idle, it closes its own consumer and
             watches the topics with this one. Without a monitor, the keeper's consumer stays open.
+        watch: Reports when the task topic is replaced, and receives the problems with Kafka.
 
     Attributes:
         partition_count: How many grants the cluster needs, or 0 while unknown. This is the largest partition count
@@ -93,8 +97,10 @@ class LogScanner:
         failed: Callable[[BaseException], None],
         kept_s: float = KEPT_S,
         monitor: SharedConsumer | None = None,
+        watch: TopicWatch | None = None,
     ) -> None:
-        self._monitor = monitor
+        self._monitor, self._watch = monitor, watch or TopicWatch(kafka)
+        problems = self._watch.problems
         self._kafka, self._flushes, self._producer = KafkaAccess.of(kafka), flushes, producer
         self._topic = self._group = tasks_topic(prefix)
         self._topics, self._shortest_delay_topic = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
@@ -105,13 +111,17 @@ class LogScanner:
         self._reopen_at: dict[PartitionId, float] = {}  # when to retry each partition that could not be opened
         self._checkpoints_written = 0
         self._completed = CompletedRecords(kept_s)
-        self._deleter = RecordDeleter(self._kafka)
+        self._deleter = RecordDeleter(self._kafka, problems)
         self._wake = threading.Event()
+        self._follower = TopicFollower(self._watch, [self._topic])
+        self._watch.on_replaced.append(lambda _topics: self._wake.set())
+        self._scan_consumer_outdated = threading.Event()
         self._refusals = Refusals(self._kafka, log_refusal)
-        self._scan_errors, self._keeper_errors = ReaderErrors(self._topic), ReaderErrors(self._topic)
+        self._scan_errors = ReaderErrors(self._topic, problems)
+        self._keeper_errors = ReaderErrors(self._topic, problems, Action.COMMIT)
         self._owned = OwnedLogs(inbox)
         self._scan = Scan(self._owned, inbox, self._scan_errors, self._wake.set)
-        self._rereader = Rereader(self._kafka, self._group, inbox, failed)
+        self._rereader = Rereader(self._kafka, self._group, inbox, failed, problems)
         self._scanner = WatchedThread("log-scanner", self._run_scanner, failed)
         self._keeper = WatchedThread("log-keeper", self._run_keeper, failed)
         self._threads = self._keeper, self._scanner, self._rereader.thread
@@ -177,9 +187,13 @@ class LogScanner:
         }
 
     def _run_scanner(self) -> None:
-        with closing(assigned_consumer(self._kafka, self._group, SCAN_PROPERTIES)) as consumer:
-            while not self._scanner.stopping.is_set():
-                self._scan.step(consumer)
+        properties = SCAN_PROPERTIES | {"throttle_cb": self._watch.problems.throttled}
+        while not self._scanner.stopping.is_set():
+            self._scan_consumer_outdated.clear()
+            self._scan.forget_consumer()
+            with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
+                while not (self._scanner.stopping.is_set() or self._scan_consumer_outdated.is_set()):
+                    self._scan.step(consumer)
 
     def _run_keeper(self) -> None:
         properties = RANGE_PROPERTIES | {"on_commit": self._on_commit, "error_cb": self._refusals}
@@ -192,10 +206,12 @@ class LogScanner:
                 self._work_until_idle(consumer)
 
     def _work_until_idle(self, consumer: Consumer) -> None:
-        """Work until the keeper stops, or has had nothing to do for a while."""
+        """Work until the keeper stops, needs a new consumer, or has had nothing to do for a while."""
         opener, last_busy_at = Opener(self._kafka, self._group, consumer), time.monotonic()
         while not self._keeper.stopping.is_set():
             self._wake.clear()
+            if self._follower.take_replaced():
+                return self._start_over()
             self._watch_topics(consumer, REQUEST_TIMEOUT_S)
             is_opening = self._open_partitions(opener)
             is_saving = self._save(consumer)
@@ -210,6 +226,18 @@ class LogScanner:
         deadline = time.monotonic() + STOP_S
         while self._save(consumer) and time.monotonic() < deadline:
             time.sleep(SAVE_POLL_S)
+
+    def _start_over(self) -> None:
+        """Close the partitions of the replaced task topic, and have every thread use a new consumer."""
+        for (topic, _), log in self._owned.logs.items():
+            if topic == self._topic:
+                self._owned.close(log, is_truncated=True)
+        self._completed.forget()
+        self._scan_consumer_outdated.set()
+        self._scan.wake.set()
+        self._rereader.renew()
+        self._next_probe_at = self._next_list_at = 0.0
+        self._wake.set()
 
     def _watch_while_idle(self) -> None:
         """Watch the topics with the monitor. Return on any wake-up, change or error, or when a commit is due."""
@@ -254,6 +282,7 @@ class LogScanner:
             why = self._keeper_errors.explain(topic.error)
         since = now if self._outage is None else self._outage[0]
         self._outage = since, why
+        self._watch.look_soon()
         self._next_probe_at = time.monotonic() + RETRY_S
 
     def _list_topics(self, consumer: Consumer, timeout_s: float) -> None:
@@ -290,20 +319,26 @@ class LogScanner:
         if not batch and self._reopen_at:
             oldest = min(self._reopen_at, key=self._reopen_at.__getitem__)
             batch = [oldest] if now >= self._reopen_at[oldest] else []
-        if batch:
+        if batch and self._follower.knows_topics():
             self._open(opener, batch, grants)
             self._wake.set()
         return bool(unopened)
 
     def _open(self, opener: Opener, batch: Sequence[PartitionId], grants: Mapping[int, Grant]) -> None:
         topic, may_be_truncated = batch[0][0], not self._owned.truncated.isdisjoint(batch)
+        if may_be_truncated:
+            self._watch.look_soon()  # a replaced topic looks like a truncated one
+        numbers, stamp = [number for _, number in batch], self._follower.stamp(topic)
         try:
-            openings = opener.open(topic, [number for _, number in batch], may_be_truncated=may_be_truncated)
+            openings = opener.open(topic, numbers, may_be_truncated=may_be_truncated, stamp=stamp)
         except KafkaException as error:
             _log.info("partitions_not_opened topic=%s why=%s", topic, error)
             self._reopen_at |= dict.fromkeys(batch, time.monotonic() + RETRY_S)
             self._scan.missing.set()  # a deleted topic can also show as a timeout
+            self._watch.problems.report_error(Action.READ, topic, error.args[0])
             return self._handle_error(error.args[0])
+        if not self._reopen_at.keys().isdisjoint(batch):
+            self._watch.problems.resolve(Action.READ, topic)
         self._rereader.drop_read_ahead()
         for number, opening in openings.items():
             self._owned.open((topic, number), grants[number], opening)
@@ -356,7 +391,8 @@ class LogScanner:
         # The offsets as they were `kept_s` ago. They may include partitions that have been closed since.
         old_offsets = self._completed.committed(current_offsets, now)
         deletable = {partition: offset for partition, offset in old_offsets.items() if partition in current_offsets}
-        self._deleter.delete_below(deletable)
+        if deletable and self._follower.verify(REQUEST_TIMEOUT_S):
+            self._deleter.delete_below(deletable)
         self._deleter.close_if_idle()
 
 

@@ -1,12 +1,15 @@
 """Finds out where this node starts to read a partition that it has just been given.
 
-Reading normally starts at the committed offset. Two things can change that:
+Reading normally starts at the committed offset. Three things can change that:
 
 - The previous owner may have left a *checkpoint*: records in the partition that list the unfinished offsets below some
   position. Reading then starts at that position. The commit's metadata holds a *pointer* to the checkpoint.
 - Kafka may have truncated the log in a leader change, and stored new records below the committed offset. Reading must
   then start at the first of them. A commit carries the highest leader epoch that its writer had read, and the new
   leader has a higher one, so the new records are those whose epoch is higher than the commit's.
+- The commit may be for a deleted topic with the same name, which its *stamp* shows (`commit_stamp.py`). Reading then
+  starts at the first retained offset. So it does if the commit lies beyond the end of the log and no truncation
+  explains that, or if the records that would verify the commit cannot be read in time.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from quorate.cluster.kafka.consuming.rereading import RangeReader
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, find_checkpoint, parse_pointer
+from quorate.cluster.values.formats.commit_stamp import is_for_another_topic
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.records import PartitionId
 
@@ -49,6 +53,7 @@ class Opening(NamedTuple):
             `position` with a still higher epoch shows that the log was truncated.
         checkpoint: The checkpoint to start from, if any.
         pointer: Where that checkpoint is stored.
+        stamp: The stamp of the topic to which these offsets refer.
     """
 
     low: int
@@ -57,6 +62,7 @@ class Opening(NamedTuple):
     leader_epoch: int
     checkpoint: Checkpoint | None = None
     pointer: Pointer | None = None
+    stamp: int | None = None
 
     @property
     def position(self) -> int:
@@ -81,11 +87,14 @@ class Opener:
         self._kafka, self._group, self._consumer = kafka, group, consumer
         self._ranges = RangeReader(consumer)
 
-    def open(self, topic: str, numbers: Sequence[int], *, may_be_truncated: bool) -> dict[int, Opening]:
+    def open(
+        self, topic: str, numbers: Sequence[int], *, may_be_truncated: bool, stamp: int | None = None
+    ) -> dict[int, Opening]:
         """Return the `Opening` of each partition of `topic` in `numbers`, by partition number. Raises `KafkaException`.
 
         The search for a truncation is made only if `may_be_truncated` is set, or if the log ends before the committed
         offset. Any other truncation is noticed later, when the partition is read (`scanning.py`).
+        `stamp` is the topic's current stamp.
         """
         commits = _committed(self._consumer, topic, numbers)
         lows, ends = self._offsets(topic, numbers, OFFSET_BEGINNING), self._offsets(topic, numbers, OFFSET_END)
@@ -94,24 +103,39 @@ class Opener:
         if uncommitted and topic != self._group:
             with closing(assigned_consumer(self._kafka, topic)) as old_group:
                 commits |= _committed(old_group, topic, uncommitted)
-        try:
-            return {each: self._open(commits[each], lows[each], ends[each], may_be_truncated) for each in numbers}
-        finally:
-            self._ranges.release()
+        openings: dict[int, Opening] = {}
+        for each in numbers:
+            try:
+                openings[each] = self._open(commits[each], lows[each], ends[each], may_be_truncated, stamp)
+            except KafkaException as error:
+                if error.args[0].code() != KafkaError._TIMED_OUT:
+                    raise
+                # If the broker still answers, it is too slow with old records, for example from tiered storage. The
+                # scan waits longer for them.
+                self._ranges.release()
+                self._offsets(topic, [each], OFFSET_END)
+                openings[each] = _from_the_beginning(commits[each], lows[each], ends[each], stamp)
+            finally:
+                self._ranges.release()
+        return openings
 
-    def _open(self, commit: TopicPartition, low: int, end: int, may_be_truncated: bool) -> Opening:
+    def _open(self, commit: TopicPartition, low: int, end: int, may_be_truncated: bool, stamp: int | None) -> Opening:
         """Return the `Opening` of one partition: first correct for a truncation, then read the checkpoint."""
         partition, epoch = (commit.topic, commit.partition), epoch_of(commit)
+        if is_for_another_topic(commit.metadata, stamp):
+            return _from_the_beginning(commit, low, end, stamp)
         start = max(low, commit.offset)
         if may_be_truncated or start > end:
             # Epochs only rise, so bisect for the first record with a higher epoch than the commit.
             offsets = range(low, min(start, end))
             start = low + bisect_right(offsets, epoch, key=lambda offset: self._epoch_at(partition, offset, end))
+            if start == end < commit.offset:
+                return _from_the_beginning(commit, low, end, stamp)
             if start < commit.offset:
                 _log.warning(
                     "log_truncated topic=%s partition=%d committed=%d start=%d", *partition, commit.offset, start
                 )
-        opening, pointer = Opening(low, start, end, epoch), parse_pointer(commit.metadata or "")
+        opening, pointer = Opening(low, start, end, epoch, stamp=stamp), parse_pointer(commit.metadata or "")
         # A checkpoint is useless if it is behind the start, or if its records are no longer in the log.
         if pointer is None or pointer.position <= start or pointer.stop > end:
             return opening
@@ -122,7 +146,7 @@ class Opener:
         except RecordError as error:
             _log.warning("checkpoint_ignored topic=%s partition=%d why=%s", *partition, error)
             return opening
-        return Opening(low, start, end, max(epoch, epoch_of(checkpoint_records[0])), checkpoint, pointer)
+        return Opening(low, start, end, max(epoch, epoch_of(checkpoint_records[0])), checkpoint, pointer, stamp)
 
     def _epoch_at(self, partition: PartitionId, offset: int, end: int) -> int:
         """Return the leader epoch of the record at `offset`, or 0 if it has none.
@@ -142,6 +166,12 @@ class Opener:
         if any(part.offset < 0 for part in found.values()):
             raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
         return {number: part.offset for number, part in found.items()}
+
+
+def _from_the_beginning(commit: TopicPartition, low: int, end: int, stamp: int | None) -> Opening:
+    """Return the `Opening` of a partition whose commit cannot be trusted."""
+    _log.warning("commit_ignored topic=%s partition=%d committed=%d", commit.topic, commit.partition, commit.offset)
+    return Opening(low, low, end, UNKNOWN, stamp=stamp)
 
 
 def _committed(consumer: Consumer, topic: str, numbers: Sequence[int]) -> dict[int, TopicPartition]:

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from confluent_kafka import KafkaError, Message
 
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
+from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 
 LOG_AGAIN_S = 60.0
 # An error that has not recurred for this long is considered resolved. A persistent one recurs within half a minute.
@@ -41,10 +42,10 @@ _log = logging.getLogger(__name__)
 
 
 class ReaderErrors:
-    """The errors of one consumer. `reader` names what it consumes."""
+    """The errors of one consumer. `reader` names what it consumes. They go to `problems` as failures of `action`."""
 
-    def __init__(self, reader: str) -> None:
-        self._reader = reader
+    def __init__(self, reader: str, problems: KafkaProblems | None = None, action: Action = Action.READ) -> None:
+        self._reader, self._problems, self._action = reader, problems or KafkaProblems(""), action
         self._next_log_at = 0.0
         self._last_error: tuple[float, str] = (0.0, "")  # its time and its explanation
 
@@ -56,7 +57,9 @@ class ReaderErrors:
 
     def clear(self) -> None:
         """Forget the last error, because a request has succeeded."""
-        self._last_error = (0.0, "")
+        if self._last_error[1]:
+            self._last_error = (0.0, "")
+            self._problems.resolve(self._action, self._reader)
 
     def records(self, messages: Iterable[Message]) -> list[Message]:
         """Return the messages that are records, and note the errors among the others."""
@@ -76,12 +79,16 @@ class ReaderErrors:
             return
         now = time.monotonic()
         self._last_error = now, self.explain(error)
+        self._problems.report_error(self._action, self._reader, error, FORGOTTEN_S)
         if now >= self._next_log_at:
             self._next_log_at = now + LOG_AGAIN_S
-            _log.error("nothing_is_read reader=%s why=%s do=%s", self._reader, error.str(), _advice(error))
+            _log.error("nothing_is_read reader=%s why=%s do=%s", self._reader, self._why(error), _advice(error))
 
     def explain(self, error: KafkaError) -> str:
-        return f"cannot consume from {self._reader} ({error.str()}): {_advice(error)}"
+        return f"cannot consume from {self._reader} ({self._why(error)}): {_advice(error)}"
+
+    def _why(self, error: KafkaError) -> str:
+        return self._problems.without_secrets(error.str())
 
 
 def _advice(error: KafkaError) -> str:

@@ -9,6 +9,7 @@ asked for, so `RangeReader` keeps these *read-ahead* records in case the next ra
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import queue
 import time
@@ -18,6 +19,7 @@ from typing import cast
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
+from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.log_record import group_records
@@ -32,6 +34,11 @@ RANGE_PROPERTIES = {
     "queued.max.messages.kbytes": 1_024,
     "enable.partition.eof": True,
 }
+# A broker without KIP-1018 uses the fetch wait as its timeout for tiered storage, and so returns no offloaded record
+# within 5 ms. If a read times out although the broker answers other requests, the rereader uses this wait for a while.
+PATIENT_PROPERTIES = {"fetch.wait.max.ms": 500}
+PATIENT_S = 60.0
+PROBE_TIMEOUT_S = 0.25
 BATCH_RECORDS = 2_000
 REQUESTS_MAX = 10_000  # further requests fail immediately
 ANSWER_WITHIN_S = 3.0
@@ -127,16 +134,22 @@ class RangeReader:
 class Rereader:
     """Answers `Reread` requests in order. Its thread and its consumer are created on demand, and end when idle.
 
-    `failed` is called with the error if the thread dies.
+    `failed` is called with the error if the thread dies. Failed reads are reported to `problems`.
     """
 
     def __init__(
-        self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Callable[[BaseException], None]
+        self,
+        kafka: KafkaAccess,
+        group: str,
+        inbox: LogInbox,
+        failed: Callable[[BaseException], None],
+        problems: KafkaProblems,
     ) -> None:
-        self._kafka, self._group, self._inbox = kafka, group, inbox
+        self._kafka, self._group, self._inbox, self._problems = kafka, group, inbox, problems
         self._requests: queue.SimpleQueue[tuple[Reread, float] | None] = queue.SimpleQueue()
         self._reader: RangeReader | None = None
-        self._is_read_ahead_stale = False
+        self._is_read_ahead_stale = self._is_consumer_outdated = self._is_patient = False
+        self._patient_until = 0.0
         self.read_bytes = 0
         self.thread = OnDemandThread("log-rereader", self._run, failed)
 
@@ -151,6 +164,10 @@ class Rereader:
     def drop_read_ahead(self) -> None:
         """Discard the read-ahead before the next request, as Kafka may have truncated the partition. Thread-safe."""
         self._is_read_ahead_stale = True
+
+    def renew(self) -> None:
+        """Use a new consumer for the next request, because a topic was replaced. Thread-safe."""
+        self._is_consumer_outdated = True
 
     def wake(self) -> None:
         """Interrupt the thread's wait for a request, so that it notices a stop."""
@@ -182,12 +199,11 @@ class Rereader:
     def _answer(self, request: Reread, deadline: float) -> Fetched:
         """Read a request's range. The answer's `stop` says how far it got, and equals `first` if nothing was read."""
         records: list[Message] = []
-        size, stop = 0, request.first
+        size, stop, started_at = 0, request.first, time.monotonic()
         if self.thread.stopping.is_set() or time.monotonic() >= deadline:
             return Fetched(request, (), stop)
         try:
-            reader = self._reader or RangeReader(assigned_consumer(self._kafka, self._group, RANGE_PROPERTIES))
-            self._reader = reader
+            reader = self._current_reader()
             if self._is_read_ahead_stale:
                 self._is_read_ahead_stale = False
                 reader.release()
@@ -201,8 +217,32 @@ class Rereader:
             _log.debug("reread_failed topic=%s partition=%d why=%s", request.topic, request.partition, error)
             if records:  # answer with the records read so far, so that a slow connection still makes progress
                 stop = (records[-1].offset() or 0) + 1
+            elif error.args[0].code() != KafkaError._TIMED_OUT:
+                self._problems.report_error(Action.READ, request.topic, error.args[0])
+            elif deadline - started_at > ANSWER_WITHIN_S / 2:  # otherwise the time was spent in the queue
+                self._note_timeout(request, error.args[0])
+        if records:
+            self._problems.resolve(Action.READ, request.topic)
         self.read_bytes += size
         return Fetched(request, group_records(request.topic, *columns_of(records)), stop)
+
+    def _current_reader(self) -> RangeReader:
+        is_patient = time.monotonic() < self._patient_until
+        if self._is_consumer_outdated or is_patient != self._is_patient:
+            self._is_consumer_outdated, self._is_patient = False, is_patient
+            self._close()
+        if self._reader is None:
+            properties = RANGE_PROPERTIES | (PATIENT_PROPERTIES if is_patient else {})
+            throttle = {"throttle_cb": self._problems.throttled}
+            self._reader = RangeReader(assigned_consumer(self._kafka, self._group, properties | throttle))
+        return self._reader
+
+    def _note_timeout(self, request: Reread, error: KafkaError) -> None:
+        self._problems.report_error(Action.READ, request.topic, error)
+        with contextlib.suppress(KafkaException):
+            part = TopicPartition(request.topic, request.partition)
+            if self._current_reader().consumer.get_watermark_offsets(part, timeout=PROBE_TIMEOUT_S):
+                self._patient_until = time.monotonic() + PATIENT_S
 
     def _close(self) -> None:
         reader, self._reader = self._reader, None

@@ -32,6 +32,7 @@ from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.opening import Opening
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Pointer, decode_piece, encode_checkpoint
+from quorate.cluster.values.formats.commit_stamp import SERIAL_BITS, stamped_checkpoint_id, stamped_metadata
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.log.records import PartitionId
@@ -61,7 +62,7 @@ class SavedProgress:
     """
 
     def __init__(self, partition: PartitionId, opening: Opening) -> None:
-        self._partition, self._lock = partition, threading.Lock()
+        self._partition, self._stamp, self._lock = partition, opening.stamp, threading.Lock()
         self.leader_epoch, self._offset, self._pointer = opening.leader_epoch, opening.start, opening.pointer
         self.committed: int | None = None
         self._awaiting_flush: list[tuple[int, Progress]] = []  # with their tickets; at most two
@@ -94,7 +95,8 @@ class SavedProgress:
             ticket, progress = first
             if not flushes.is_over(ticket):
                 break
-            offset, checkpoint, checkpoint_id = progress.offset, progress.checkpoint, secrets.randbits(63)
+            offset, checkpoint = progress.offset, progress.checkpoint
+            checkpoint_id = stamped_checkpoint_id(self._stamp, secrets.randbits(SERIAL_BITS))
             is_useful = checkpoint is not None and checkpoint.position > offset
             if checkpoint is not None and is_useful:
                 values += encode_checkpoint(checkpoint, checkpoint_id)
@@ -179,5 +181,6 @@ class SavedProgress:
         committed offset are deleted.
         """
         pointer = self._pointer
-        metadata = pointer.metadata if pointer is not None and pointer.position > self._offset else ""
-        return self._offset, metadata
+        if pointer is not None and pointer.position > self._offset:
+            return self._offset, pointer.metadata
+        return self._offset, stamped_metadata(self._stamp)

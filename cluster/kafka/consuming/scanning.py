@@ -73,6 +73,13 @@ class Scan:
             self.wake.wait(self._backoff_s)
             self._backoff_s = min(2 * self._backoff_s, BACKOFF_S[1])
 
+    def forget_consumer(self) -> None:
+        """Prepare for a new consumer, which continues each open partition where the old one stopped."""
+        for log in self._assigned.values():
+            if log.unverified_offset is None:
+                log.unverified_offset = log.position - 1
+        self._assigned = {}
+
     def _follow_ownership(self, consumer: Consumer) -> None:
         """Make the consumer's assignment match the open partitions."""
         old, new = self._assigned, self._owned.logs

@@ -1,7 +1,8 @@
 """Detects log truncation, which happens when a lagging broker becomes the leader of a partition.
 
 New records then reuse the offsets of lost ones. Offsets alone cannot distinguish them from records that are read twice,
-but the leader epoch can, because it only increases.
+but the leader epoch can, because it only increases. A topic that was deleted and created again has no higher epoch.
+It shows when the consumer returns to offset 0 without being asked to.
 """
 
 from __future__ import annotations
@@ -17,18 +18,24 @@ class TruncationDetector:
     def __init__(self) -> None:
         self._seen: dict[PartitionRef, tuple[int, int]] = {}  # the highest epoch, and the offset after the last record
         self._epochs: dict[PartitionRef, LeaderEpochs] = {}
+        self._sought: dict[PartitionRef, int] = {}  # the offset of the last seek
 
     def begin(self, partition_ref: PartitionRef, offset: int, epoch: int) -> None:
         """Start from the offset and epoch that the previous owner committed."""
         if offset > 0 and epoch >= 0:
             self._seen[partition_ref] = epoch, offset
 
+    def sought(self, partition_ref: PartitionRef, offset: int) -> None:
+        """Note a seek, after which the records from `offset` on may be read again."""
+        self._sought[partition_ref] = offset
+
     def is_truncated(self, partition_ref: PartitionRef, offset: int, epoch: int | None) -> bool:
         """Note the next record that was read. Return true once for each truncation."""
         if epoch is None or epoch < 0:  # the broker does not report epochs
             return False
         last_epoch, end = self._seen.get(partition_ref, (epoch, offset))
-        is_truncated = epoch > last_epoch and offset < end
+        is_restarted = offset == 0 and self._sought.get(partition_ref) != 0
+        is_truncated = offset < end and (epoch > last_epoch or is_restarted)
         if is_truncated or epoch >= last_epoch:
             new_end = offset + 1 if is_truncated else max(end, offset + 1)
             self._seen[partition_ref] = epoch, new_end
@@ -45,3 +52,4 @@ class TruncationDetector:
     def forget(self, partition_ref: PartitionRef) -> None:
         self._seen.pop(partition_ref, None)
         self._epochs.pop(partition_ref, None)
+        self._sought.pop(partition_ref, None)

@@ -13,6 +13,7 @@ from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import PartitionId, Span
+from quorate.cluster.values.log.topics import reading_group
 
 GAP_RECORDS_MAX = 5000  # reading through a smaller gap is faster than seeking past it
 
@@ -27,8 +28,9 @@ def read_chosen(
     unread = {partition: deque(some) for partition, some in offsets.items() if some}
     if not unread:
         return
+    topic, _ = next(iter(unread))
     try:
-        with closing(span_consumer(kafka)) as consumer:
+        with closing(span_consumer(kafka, group=reading_group(topic))) as consumer:
             consumer.list_topics(timeout=timeout_s)  # otherwise the first read starts a second later
             while spans := {partition: _next_span(left) for partition, left in unread.items() if left}:
                 for partition, messages, span in read_spans(consumer, spans, silence_s=timeout_s):

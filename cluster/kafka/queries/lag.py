@@ -23,6 +23,7 @@ from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_offsets, offsets_client
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.log.topics import reading_group
 
 PARTITIONS_EVERY_S = 60.0  # how often the list of partitions is refreshed, to find new partitions and topics
 MONITOR_TIMEOUT_S = 0.5
@@ -109,9 +110,14 @@ class TopicEnds:
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
         # A consumer needs a group name, although this one never joins the group or reads its offsets.
-        self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), "unused"))
+        self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), reading_group(topics[0])))
         self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
         self._partitions: list[PartitionRef] = []
+        self._refresh_partitions_at = 0.0
+
+    def renew(self) -> None:
+        """Forget the client and the partitions, because a topic was replaced."""
+        self._client.renew()
         self._refresh_partitions_at = 0.0
 
     def read(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:

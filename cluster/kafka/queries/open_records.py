@@ -160,6 +160,8 @@ class OpenRecords:
 
         # The end offsets must be read last; see the module docstring.
         ends = offsets_at(consumer, partitions, OFFSET_END, timeout_s)
+        # A commit beyond the end was made for a deleted topic or a truncated log, and says nothing about these records.
+        committed = {partition: offset for partition, offset in committed.items() if offset <= ends[partition]}
         firsts = {partition: max(begins[partition], committed.get(partition, 0)) for partition in partitions}
         return {partition: Span(min(first, ends[partition]), ends[partition]) for partition, first in firsts.items()}
 

@@ -14,17 +14,18 @@ from itertools import groupby
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import watermarks_of
+from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.records import PartitionId, Span
-from quorate.cluster.values.log.topics import is_results_topic
+from quorate.cluster.values.log.topics import is_results_topic, reading_group
 
 BATCH_RECORDS_MAX = 2_000
 POLL_S = 0.1
 
 
-def span_consumer(kafka: KafkaAccess | str, *, group: str = "unused") -> Consumer:
+def span_consumer(kafka: KafkaAccess | str, *, group: str) -> Consumer:
     """Return a consumer for `read_spans`. `group` is used only to look up committed offsets, and is never joined."""
     settings = {
         "group.id": group,
@@ -75,6 +76,22 @@ def read_spans(
         consumer.unassign()
 
 
+def read_whole_spans(
+    shared: SharedConsumer, topic: str, spans: Mapping[int, Span], timeout_s: float
+) -> dict[int, list[Message]]:
+    """Return the records of short spans, by partition, using a `span_consumer`. Raises `Unavailable`."""
+    found: dict[int, list[Message]] = {number: [] for number in spans}
+    try:
+        with shared.use(timeout_s) as consumer:
+            consumer.list_topics(topic, timeout=timeout_s)  # otherwise a consumer's first read starts a second later
+            wanted = {(topic, number): span for number, span in spans.items()}
+            for (_, number), messages, _ in read_spans(consumer, wanted, silence_s=timeout_s):
+                found[number] += messages
+    except KafkaException as error:
+        raise Unavailable(f"topic {topic} cannot be read: {error.args[0].str()}") from error
+    return found
+
+
 def holds_checkpoint(message: Message) -> bool:
     """Return whether this is a checkpoint. The topic matters, because a task's result can look like one."""
     return is_checkpoint(message.value()) and not is_results_topic(message.topic() or "")
@@ -82,12 +99,12 @@ def holds_checkpoint(message: Message) -> bool:
 
 def read_record_keys(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> list[int]:
     """Return the task key of every record in `topics`, unordered, skipping other keys. Raises `Unavailable`."""
-    return list(_record_keys(kafka, topics, timeout_s))
+    return list(record_keys(kafka, topics, timeout_s))
 
 
 def newest_key(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> int:
     """Return the highest task key in `topics`, or 0 if there is none. Raises `Unavailable`."""
-    return max(_record_keys(kafka, topics, timeout_s), default=0)
+    return max(record_keys(kafka, topics, timeout_s), default=0)
 
 
 def has_had_records(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> bool:
@@ -96,7 +113,8 @@ def has_had_records(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_
         return any(span.stop for span in spans.values())
 
 
-def _record_keys(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> Iterator[int]:
+def record_keys(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> Iterator[int]:
+    """Yield the task key of every record in `topics`. Raises `Unavailable`."""
     with _whole_topics(kafka, topics, timeout_s) as (consumer, spans):
         for _, messages, _ in read_spans(consumer, spans, silence_s=timeout_s):
             for message in messages:
@@ -109,7 +127,7 @@ def _whole_topics(
     kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float
 ) -> Iterator[tuple[Consumer, dict[PartitionId, Span]]]:
     """Yield a consumer, and the span of all stored records of each partition of the `topics` that exist."""
-    consumer = span_consumer(kafka)
+    consumer = span_consumer(kafka, group=reading_group(topics[0]))
     try:
         found = consumer.list_topics(timeout=timeout_s).topics
         partitions = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]

@@ -17,6 +17,7 @@ from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import Span, StoredRecord, parse_place
+from quorate.cluster.values.log.topics import reading_group
 
 FIRST_CHUNK_RECORDS = 50  # the first chunk when a partition is read backward
 CHUNK_BYTES_MAX = 4 * 1024 * 1024  # later chunks grow to about this size
@@ -33,7 +34,7 @@ class TopicSlice:
 
     def __init__(self, kafka: KafkaAccess | str, topic: str, *, timeout_s: float) -> None:
         self._topic, self._timeout_s = topic, timeout_s
-        self._consumer = span_consumer(kafka)
+        self._consumer = span_consumer(kafka, group=reading_group(topic))
         try:
             found = self._consumer.list_topics(topic, timeout=timeout_s).topics.get(topic)
             self.ends: dict[int, tuple[int, int]] = {

@@ -24,6 +24,11 @@ class CompletedRecords:
         self._samples: deque[tuple[float, Mapping[PartitionRef, int]]] = deque()
         self._deleted: dict[PartitionRef, int] = {}
 
+    def forget(self) -> None:
+        """Forget all commits, because a topic was replaced."""
+        self._samples.clear()
+        self._deleted.clear()
+
     def committed(self, offsets: Mapping[PartitionRef, int], now: float) -> dict[PartitionRef, int]:
         """Note the committed `offsets`, and return by partition the offset below which records may now be deleted."""
         if self._samples and now - self._samples[-1][0] < self._every_s:

@@ -23,6 +23,7 @@ from functools import partial
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
+from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -41,15 +42,21 @@ _log = logging.getLogger(__name__)
 
 
 class Heartbeat:
-    """The heartbeat of one node. `node` identifies it across restarts.
+    """The heartbeat of one node. `node` identifies it across restarts. Failures are reported to `problems`.
 
     Attributes:
         client: The heartbeat's client. Other threads may use it for requests that time out within about a second.
     """
 
     def __init__(
-        self, kafka: KafkaAccess | str, prefix: str, node: str, failed: Callable[[BaseException], None]
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        node: str,
+        failed: Callable[[BaseException], None],
+        problems: KafkaProblems | None = None,
     ) -> None:
+        self._problems = problems or KafkaProblems(kafka)
         self._group, self._id = owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
         self.client = SharedConsumer(partial(_client, kafka, self._group))
         self._first_seen: dict[str, float] = {}  # when each of the other nodes' entries was first read
@@ -71,8 +78,10 @@ class Heartbeat:
                     with self.client.use(REQUEST_TIMEOUT_S) as client:
                         self._commit(client, [f"{self._id}:{secrets.token_hex(4)}"])
                     failures = 0
+                    self._problems.resolve(Action.COMMIT, self._group)
                 except KafkaException as error:
                     failures += 1
+                    self._problems.report_error(Action.COMMIT, self._group, error.args[0])
                     # Warn once, when this node has been silent for long enough to count as dead.
                     if failures == SILENCE_S // BEAT_EVERY_S:
                         _log.warning("heartbeat_not_stored group=%s why=%s", self._group, error.args[0].str())

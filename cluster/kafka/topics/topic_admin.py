@@ -21,7 +21,8 @@ from confluent_kafka.cimpl import NewTopic
 
 from quorate.cluster.kafka.access.access_check import LOG_INTERVAL_S, connect
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
-from quorate.cluster.kafka.topics.topic_rules import is_optional, wanted_settings
+from quorate.cluster.kafka.access.problems import Action, KafkaProblems
+from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, TIMESTAMP_TYPE, is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
@@ -34,6 +35,7 @@ METADATA_TIMEOUT_S = 0.5  # the initial timeout of a leader lookup; a deletion i
 METADATA_TIMEOUT_MAX_S = 4.0  # each failed lookup doubles the timeout, up to this limit
 DELETE_TIMEOUT_S = 8.0
 DELETER_IDLE_S = DELETE_TIMEOUT_S + 2.0  # an idle client is closed after this, once its requests have ended
+DELETE_REFUSAL_S = 900.0  # how long a refusal is reported; the dead-letter topic is swept only every ten minutes
 METADATA_POLL_S = 0.1  # between two polls of the metadata
 TRANSIENT = (*STALE_METADATA, KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
 SEGMENTS_PER_TOPIC = 8  # a topic with a size limit is divided into this many log segments
@@ -120,11 +122,13 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
 def new_topic(topic: str, brokers: int, nodes: int) -> NewTopic:
     """Return the definition of a topic for a cluster with `brokers` Kafka brokers and `nodes` voters."""
     replicas = min(REPLICAS_MAX, max(1, brokers))
+    # The size limit is left to the broker, whose default is normally higher. `repair_topics` raises a lower one.
+    settings = {name: value for name, value in wanted_settings(topic, replicas).items() if name != SIZE_LIMIT}
     return NewTopic(
         topic,
         num_partitions=partitions_of(topic, nodes),
         replication_factor=replicas,
-        config={**wanted_settings(topic, replicas), "message.timestamp.type": "CreateTime"},
+        config={**settings, TIMESTAMP_TYPE: "CreateTime"},
     )
 
 
@@ -247,15 +251,15 @@ def delete_below(kafka: KafkaAccess | str, offsets: Mapping[tuple[str, int], int
 class RecordDeleter:
     """Deletes records in the background. A failed deletion is covered by the next one, which has a higher offset.
 
-    If Kafka rejects a deletion, a later call logs the reason, at most once a minute.
+    If Kafka rejects a deletion, a later call logs the reason, at most once a minute, and reports it to `problems`.
 
     A deletion is sent only if librdkafka already knows the partition's leader. Otherwise librdkafka would look the
     leader up itself, and crash the process if metadata of another topic arrived meanwhile (seen with version 2.16.0;
     see `lag.py`). Because librdkafka forgets leaders after 15 minutes, `knows_leaders` refreshes them regularly.
     """
 
-    def __init__(self, kafka: KafkaAccess | str) -> None:
-        self._kafka = KafkaAccess.of(kafka)
+    def __init__(self, kafka: KafkaAccess | str, problems: KafkaProblems | None = None) -> None:
+        self._kafka, self._problems = KafkaAccess.of(kafka), problems or KafkaProblems(kafka)
         self._admin: AdminClient | None = None
         self._used_at = 0.0
         self._with_leader: set[tuple[str, int]] = set()
@@ -286,6 +290,9 @@ class RecordDeleter:
                 self._requests.append((topic, answer))
             elif isinstance(error := answer.exception(), KafkaException) and error.args[0].code() not in TRANSIENT:
                 self._warn(topic, error.args[0].str())
+                self._problems.report_error(Action.DELETE, topic, error.args[0], DELETE_REFUSAL_S)
+            else:
+                self._problems.resolve(Action.DELETE, topic)
 
     def _warn(self, topic: str, why: str) -> None:
         if time.monotonic() >= self._warn_at:

@@ -11,13 +11,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.cluster.values.log.topics import is_dead_topic, is_history_topic, is_owner_topic, is_results_topic
+from quorate.cluster.values.log.topics import is_dead_topic, is_history_topic, is_owner_topic, is_results_topic, is_tier
 
 Settings = Mapping[str, str]
 
 SEGMENT_BYTES = 32 * 1024 * 1024  # Kafka deletes whole segments, so this much of a finished partition remains
 KEPT_FOREVER = {"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"}
 MIN_IN_SYNC, UNCLEAN_ELECTION = "min.insync.replicas", "unclean.leader.election.enable"
+SIZE_LIMIT, TIMESTAMP_TYPE = "max.message.bytes", "message.timestamp.type"
+SIZE_LIMIT_MIN = 1_000_012  # the client library's largest batch, and Kafka's default before version 2.5
+MINIMUMS = (MIN_IN_SYNC, SIZE_LIMIT)  # a higher value than the wanted one is acceptable
 REPLICAS_FOR_QUORUM = 3  # with this many replicas, `acks=all` requires two of them
 OPTIONAL = ("segment.bytes", "segment.ms")  # these only free disk space sooner
 
@@ -33,6 +36,10 @@ def wanted_settings(topic: str, replicas: int) -> dict[str, str]:
         wanted[MIN_IN_SYNC] = "2"
     if replicas > 1:
         wanted[UNCLEAN_ELECTION] = "false"
+    if not is_owner_topic(topic):
+        wanted[SIZE_LIMIT] = str(SIZE_LIMIT_MIN)
+    if is_tier(topic):
+        wanted[TIMESTAMP_TYPE] = "CreateTime"  # see `delay_tiers.py`
     if not (expires or is_dead_topic(topic) or is_owner_topic(topic)):
         wanted["segment.bytes"] = str(SEGMENT_BYTES)
     return wanted
@@ -44,12 +51,18 @@ def _expires(topic: str) -> bool:
 
 
 def unmet_settings(wanted: Settings, present: Settings) -> dict[str, str]:
-    """Return the `wanted` settings that `present` lacks. More in-sync replicas than wanted are acceptable."""
-    return {
-        name: value
-        for name, value in wanted.items()
-        if name not in present or (int(present[name]) < int(value) if name == MIN_IN_SYNC else present[name] != value)
-    }
+    """Return the `wanted` settings that `present` lacks.
+
+    A broker that does not report a setting does not have it, like Redpanda with the replication settings. Only the
+    retention and segment settings count as unmet then, because every broker has them.
+    """
+    return {name: value for name, value in wanted.items() if not _is_met(name, value, present.get(name))}
+
+
+def _is_met(name: str, wanted: str, present: str | None) -> bool:
+    if present is None:
+        return name not in KEPT_FOREVER and name not in OPTIONAL
+    return int(present) >= int(wanted) if name in MINIMUMS else present == wanted
 
 
 def split_into_requests(settings: Settings) -> list[dict[str, str]]:

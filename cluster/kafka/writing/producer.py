@@ -3,7 +3,7 @@
 A task's Kafka key is its integer ID in 8 bytes. Quorate derives the partition from that key itself (`partitioner.py`),
 which needs the topic's partition count. Until that count is known, records with a task's key are *held* in memory.
 
-The module also has a consumer for whole topics, and the in-process broker that the demo uses.
+The module also has a consumer for whole topics.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -21,9 +21,12 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
+from quorate.cluster.kafka.access.problems import FORGOTTEN_S, SLOW_FORGOTTEN_S, Action, KafkaProblems
+from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, key_group_size, partition_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.log.topics import reading_group
 
 # Base settings for Kafka clients. Log level 2 limits the client library to critical messages.
 QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
@@ -35,11 +38,12 @@ REFRESH_EVERY_S = 60.0  # for the partition counts, because partitions may be ad
 METADATA_TIMEOUT_S = 1.0  # short, because the polling thread delivers no acknowledgments while it waits
 METADATA_TIMEOUT_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
 QUEUE_FULL = "the node's Kafka producer queue is full"
+# A topic's size limit applies to a whole batch. The records of a refused batch are sent again with each of these batch
+# sizes in turn. With the last one, every record is alone, so only a record that is itself too large fails.
+SMALLER_BATCH_BYTES = (16_384, 1)
+TOO_LARGE = (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE)
 
 _log = logging.getLogger(__name__)
-
-Record = tuple[bytes, bytes]  # key, value
-Answer = tuple[int, str | None]  # a record's index in the batch, and None or the reason why it was not stored
 
 
 class _HeldSend(NamedTuple):
@@ -69,7 +73,7 @@ class TaskProducer:
     the first request from a producer that it does not know.
 
     With `partition_counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in
-    use, and shares the partition counts of that other producer.
+    use, and shares the partition counts of that other producer. Failed writes are reported to `problems`.
     """
 
     def __init__(
@@ -81,7 +85,10 @@ class TaskProducer:
         linger_ms: float = LINGER_MS,
         timeout_s: float = 30.0,
         partition_counts_from: TaskProducer | None = None,
+        problems: KafkaProblems | None = None,
+        _batch_bytes: int | None = None,
     ) -> None:
+        self._problems = problems = problems or KafkaProblems(kafka)
         properties = QUIET | {
             "acks": acks,
             "enable.idempotence": False,
@@ -90,9 +97,13 @@ class TaskProducer:
             "queue.buffering.max.messages": PRODUCER_QUEUE_RECORDS_MAX,
             "reconnect.backoff.max.ms": 1_000,
             "partitioner": "murmur2_random",
+            "allow.auto.create.topics": False,  # a deleted topic would return with the broker's defaults
+            "throttle_cb": problems.throttled,
         }
         access = KafkaAccess.of(kafka)
         self._config, self._name = access.client(properties | {"error_cb": Refusals(access, log_refusal)}), name
+        if _batch_bytes is not None:
+            self._config["batch.size"] = _batch_bytes
         self._is_on_demand = partition_counts_from is not None
         # By topic: the partition counts in use, and those that Kafka reported last, which may be higher.
         self._partition_counts: dict[str, int] = (
@@ -104,11 +115,24 @@ class TaskProducer:
         self._held_records, self._held_lock = 0, threading.Lock()
         self._timeout_s, self._metadata_timeout_s = timeout_s, METADATA_TIMEOUT_S
         # The sends that received delivery reports during the current poll. Only the polling thread uses this set.
-        self._sends_with_reports: set[_DeliveryReports] = set()
+        self._sends_with_reports: set[DeliveryReports] = set()
+        self._is_client_outdated = False
+        self._old_clients: list[Producer] = []  # replaced, but still with unanswered records; for the polling thread
         self._stopping = threading.Event()
         self._client_and_thread: tuple[Producer, threading.Thread] | None = None
         # The number of threads inside `send`, and when the last one left it.
         self._senders, self._used_at, self._lock = 0, 0.0, threading.Lock()
+        self._for_smaller_batches: TaskProducer | None = None
+        if smaller := [size for size in SMALLER_BATCH_BYTES if size < (_batch_bytes or math.inf)]:
+            self._for_smaller_batches = TaskProducer(
+                access,
+                acks=acks,
+                name=f"{name}-small",
+                timeout_s=timeout_s,
+                partition_counts_from=self,
+                problems=problems,
+                _batch_bytes=smaller[0],
+            )
         if not self._is_on_demand:
             self._open()
 
@@ -152,7 +176,7 @@ class TaskProducer:
         group_size, partitions = key_group_size(topic), self._partition_counts.get(topic, 0)
         if not partitions and fixed_partition is None and any(len(key) == KEY_BYTES for key, _ in records):
             return self._hold(_HeldSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
-        reports = _DeliveryReports(on_answers, self._sends_with_reports)
+        reports = DeliveryReports(Send(topic, records, on_answers, fixed_partition), self._sends_with_reports)
         # By partition: the indexes of its records in `records`, and their messages. Partition -1 lets the library
         # choose.
         batches: dict[int, tuple[list[int], list[dict[str, Any]]]] = {}
@@ -162,23 +186,26 @@ class TaskProducer:
             indexes, messages = batches.setdefault(partition, ([], []))
             indexes.append(index)
             messages.append({"key": key, "value": value, "callback": partial(reports.report, index)})
-        refused: list[Answer] = []
+        refused: list[tuple[int, object]] = []
         for partition, (indexes, messages) in batches.items():
             try:
                 queued = producer.produce_batch(topic, messages, partition=partition)
             except (BufferError, KafkaException) as error:
-                refused += [(index, _reason(error)) for index in indexes]
+                refused += [(index, error) for index in indexes]
                 continue
             if queued < len(messages):
                 refused += [
-                    (index, _reason(message["_error"]))
+                    (index, message["_error"])
                     for index, message in zip(indexes, messages, strict=True)
                     if "_error" in message
                 ]
         if refused:
-            on_answers(refused)
+            self._report(topic, refused[0][1])
+            on_answers([(index, _reason(error)) for index, error in refused])
 
-    def produce_many(self, records: Sequence[tuple[str, bytes, bytes]], *, timeout_s: float) -> list[str | None]:
+    def produce_many(
+        self, records: Sequence[tuple[str, bytes, bytes]], *, timeout_s: float, partition: int | None = None
+    ) -> list[str | None]:
         """Send (topic, key, value) records and wait up to `timeout_s`. Return None or an error for each record."""
         reasons: list[str | None] = ["no acknowledgement from Kafka in time"] * len(records)
         if not records:
@@ -200,33 +227,51 @@ class TaskProducer:
                     all_answered.release()
 
         for topic, topic_indexes in indexes_by_topic.items():
-            self.send(topic, [records[index][1:] for index in topic_indexes], partial(answer, topic_indexes))
+            self.send(topic, [records[index][1:] for index in topic_indexes], partial(answer, topic_indexes), partition)
         all_answered.acquire(timeout=max(0.0, timeout_s))
         with lock:
             return list(reasons)
+
+    def renew(self, replaced: Collection[str]) -> None:
+        """Continue with a new client, because these topics were replaced (`topic_watch.py`). This does not wait."""
+        for topic in replaced:
+            self._partition_counts.pop(topic, None)
+            self._reported_counts.pop(topic, None)
+        self._is_client_outdated = True
+        if self._for_smaller_batches is not None:
+            self._for_smaller_batches.renew(replaced)
 
     def stop(self, timeout_s: float = 5.0) -> None:
         """Stop polling and flush the queued records. Held records that still cannot be sent fail."""
         self._stopping.set()
         if (running := self._client_and_thread) is not None:
-            producer, thread = running
-            thread.join(timeout_s)
+            running[1].join(timeout_s)
+            producer, _ = self._client_and_thread or running  # the thread may just have renewed the client
+            self._drain_old_clients()
+            self._run_callbacks()
             self._send_held(producer, min(timeout_s, METADATA_TIMEOUT_S), math.inf)
             producer.flush(timeout_s)
             self._run_callbacks()
+        if self._for_smaller_batches is not None:
+            self._for_smaller_batches.stop(timeout_s)
 
     def _open(self) -> Producer:
         """Return the client, and create it and its polling thread if there is none."""
         if self._client_and_thread is None:
             producer = Producer(self._config)
-            thread = threading.Thread(target=self._poll, args=(producer,), name=f"{self._name}-producer", daemon=True)
+            # A thread keeps its arguments until it ends. `_poll` empties the list, so that a replaced client is freed.
+            thread = threading.Thread(target=self._poll, args=([producer],), name=f"{self._name}-producer", daemon=True)
             thread.start()
             self._client_and_thread = producer, thread
         return self._client_and_thread[0]
 
-    def _poll(self, producer: Producer) -> None:
-        refresh_at = math.inf if self._is_on_demand else 0.0
+    def _poll(self, first_client: list[Producer]) -> None:
+        producer, refresh_at = first_client.pop(), math.inf if self._is_on_demand else 0.0
         while not self._stopping.is_set() and not (self._is_on_demand and self._close_if_idle(producer)):
+            if self._is_client_outdated:
+                producer = self._replace_client(producer)
+            if self._old_clients:
+                self._drain_old_clients()
             if time.monotonic() >= refresh_at:
                 refresh_at = time.monotonic() + REFRESH_EVERY_S
                 self._refresh_partition_counts(producer)
@@ -235,10 +280,32 @@ class TaskProducer:
             producer.poll(0.1)
             self._run_callbacks()
 
+    def _replace_client(self, old: Producer) -> Producer:
+        self._is_client_outdated = False
+        try:
+            new = Producer(self._config)
+        except KafkaException as error:  # for example, the process has no file descriptors left
+            self._is_client_outdated = True
+            self._problems.report_error(Action.CONNECT, "", error.args[0])
+            return old
+        with self._lock:
+            self._client_and_thread = new, threading.current_thread()
+        self._old_clients.append(old)
+        return new
+
+    def _drain_old_clients(self) -> None:
+        """Take the unsent records out of the replaced clients, and drop each client once it has no records left."""
+        may_get_records = self._senders > 0  # a `send` that began before the replacement
+        for old in self._old_clients:
+            old.purge(in_queue=True, in_flight=False, blocking=False)
+            old.poll(0)
+        self._old_clients = [old for old in self._old_clients if may_get_records or len(old)]
+
     def _close_if_idle(self, producer: Producer) -> bool:
         """Give up the client if every record has been answered and none was sent for a while."""
         with self._lock:
-            if self._senders or self._held or time.monotonic() < self._used_at + IDLE_S or len(producer):
+            is_in_use = self._senders or self._held or self._old_clients or len(producer)
+            if is_in_use or time.monotonic() < self._used_at + IDLE_S:
                 return False
             self._client_and_thread = None
             return True
@@ -286,7 +353,9 @@ class TaskProducer:
             if held.topic in self._partition_counts:
                 self.send(held.topic, held.records, held.on_answers)
             elif now >= held.deadline or (error is not None and error.code() not in STALE_METADATA):
-                held.fail((KafkaError(KafkaError._MSG_TIMED_OUT) if error is None else error).str())
+                error = KafkaError(KafkaError._MSG_TIMED_OUT) if error is None else error
+                self._report(held.topic, error)
+                held.fail(error.str())
             else:
                 self._hold(held)
 
@@ -294,26 +363,28 @@ class TaskProducer:
         answered = list(self._sends_with_reports)
         self._sends_with_reports.clear()
         for reports in answered:
-            reports.run_callback()
+            send, (answers, failures) = reports.send, reports.take()
+            for error, indexes in failures:
+                if (other := self._second_chance(error)) is not None:
+                    other.send(*send.only(indexes))
+                else:
+                    self._report(send.topic, error)
+                    answers += [(index, error.str()) for index in indexes]
+            if answers:
+                send.on_answers(answers)
 
+    def _second_chance(self, error: KafkaError) -> TaskProducer | None:
+        """Return the producer that sends a record again after this error, or None if the record has failed."""
+        if error.code() == KafkaError._PURGE_QUEUE:  # the record was still in a replaced client
+            return self
+        return self._for_smaller_batches if error.code() in TOO_LARGE else None
 
-class _DeliveryReports:
-    """Collects the delivery reports of one `send` during a poll, and passes them on together after the poll."""
-
-    __slots__ = ("_answers", "_on_answers", "_sends_with_reports")
-
-    def __init__(self, on_answers: Callable[[list[Answer]], None], sends_with_reports: set[_DeliveryReports]) -> None:
-        self._on_answers, self._sends_with_reports = on_answers, sends_with_reports
-        self._answers: list[Answer] = []
-
-    def report(self, index: int, error: KafkaError | None, _message: Message) -> None:
-        if not self._answers:
-            self._sends_with_reports.add(self)
-        self._answers.append((index, None if error is None else error.str()))
-
-    def run_callback(self) -> None:
-        answers, self._answers = self._answers, []
-        self._on_answers(answers)
+    def _report(self, topic: str, error: object) -> None:
+        if isinstance(error, KafkaException):
+            error = error.args[0]
+        if isinstance(error, KafkaError):
+            forgotten_s = SLOW_FORGOTTEN_S if error.code() == KafkaError._MSG_TIMED_OUT else FORGOTTEN_S
+            self._problems.report_error(Action.WRITE, topic, error, forgotten_s)
 
 
 def _reason(error: object) -> str:
@@ -335,10 +406,19 @@ def record_position(message: Message) -> tuple[str, int, int]:
     return topic, partition, offset
 
 
-def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, timeout_s: float) -> Consumer:
-    """Return a consumer that is assigned all partitions of `topics`, from their start. Raises `Unavailable`."""
+def whole_topics_consumer(
+    kafka: KafkaAccess | str,
+    topics: Sequence[str],
+    *,
+    timeout_s: float,
+    starts: Mapping[tuple[str, int], int] | None = None,
+) -> Consumer:
+    """Return a consumer that is assigned all partitions of `topics`. Raises `Unavailable`.
+
+    It reads each (topic, partition) from its offset in `starts`, or else from its beginning.
+    """
     properties = QUIET | {
-        "group.id": "unused",
+        "group.id": reading_group(topics[0]),
         "auto.offset.reset": "earliest",  # if records were deleted in the meantime
         "enable.auto.commit": False,
         "reconnect.backoff.max.ms": 1_000,
@@ -351,34 +431,10 @@ def whole_topics_consumer(kafka: KafkaAccess | str, topics: Sequence[str], *, ti
         raise Unavailable(f"no Kafka broker answers at {kafka} within {timeout_s:g} s") from error
     consumer.assign(
         [
-            TopicPartition(topic, partition, OFFSET_BEGINNING)
+            TopicPartition(topic, partition, (starts or {}).get((topic, partition), OFFSET_BEGINNING))
             for topic in topics
             if topic in found
             for partition in found[topic].partitions
         ]
     )
     return consumer
-
-
-class MockBroker:
-    """librdkafka's in-process broker, for the demo only: it forgets everything when this process ends.
-
-    The broker has no API for creating topics, but it creates a topic when a producer requests its metadata. `start`
-    does that for each of `topics`, which must therefore list every topic that will be used.
-    """
-
-    def __init__(self, topics: Sequence[str]) -> None:
-        self._topics = topics
-        self._owner: Producer | None = None
-
-    def start(self) -> str:
-        """Start the broker, and return its bootstrap address on loopback."""
-        self._owner = Producer({"test.mock.num.brokers": 1, "log_level": 2, "bootstrap.servers": "unused"})
-        metadata = self._owner.list_topics(timeout=10)
-        for topic in self._topics:
-            self._owner.list_topics(topic, timeout=10)
-        broker = next(iter(metadata.brokers.values()))
-        return f"{broker.host}:{broker.port}"
-
-    def stop(self) -> None:
-        self._owner = None

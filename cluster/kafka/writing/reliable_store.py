@@ -1,4 +1,4 @@
-"""Writes records to Kafka, and retries forever until they are acknowledged.
+"""Writes records to Kafka, and retries with exponential backoff until they are acknowledged.
 
 The caller passes a *context* with each batch, and gets it back with the indexes of the acknowledged records.
 The context is any object that tells the caller what to do next, such as completing the task that the write belongs to.
@@ -6,17 +6,22 @@ The context is any object that tells the caller what to do next, such as complet
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Generic, TypeVar
 
-from quorate.cluster.kafka.writing.producer import Answer, Record, TaskProducer
+from quorate.cluster.kafka.writing.delivery_reports import Answer, Record
+from quorate.cluster.kafka.writing.producer import TaskProducer
 
-RETRY_DELAY_S = 0.2  # between two attempts of a failed write
+RETRY_DELAY_S = 0.2  # after the first failed attempt
+RETRY_DELAY_MAX_S = 5.0
+LOG_AGAIN_S = 60.0
 
 Context = TypeVar("Context")
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,11 +31,12 @@ class _Write(Generic[Context]):
     records: Sequence[Record]
     indexes: Sequence[int]  # the indexes of these records in the caller's batch
     partition: int | None
+    delay_s: float = RETRY_DELAY_S  # the pause if the next attempt fails
 
     def only(self, chosen: Sequence[int]) -> _Write[Context]:
         """Return a copy with only the records at the `chosen` indexes."""
         records, indexes = [self.records[at] for at in chosen], [self.indexes[at] for at in chosen]
-        return _Write(self.context, self.topic, records, indexes, self.partition)
+        return _Write(self.context, self.topic, records, indexes, self.partition, self.delay_s)
 
 
 class ReliableStore(Generic[Context]):
@@ -50,6 +56,7 @@ class ReliableStore(Generic[Context]):
         self._answered: deque[tuple[_Write[Context], list[Answer]]] = deque()  # filled by any thread
         self._to_retry: list[tuple[float, _Write[Context]]] = []
         self.retries = 0
+        self._next_log_at: dict[str, float] = {}  # by topic
 
     def store(self, context: Context, topic: str, records: Sequence[Record], *, partition: int | None = None) -> None:
         """Start writing records to `partition`, or to the partitions of their keys if it is None."""
@@ -61,10 +68,8 @@ class ReliableStore(Generic[Context]):
         while self._answered:
             write, answers = self._answered.popleft()
             acknowledged = [write.indexes[at] for at, reason in answers if reason is None]
-            failed = [at for at, reason in answers if reason is not None]
-            if failed:
-                self.retries += len(failed)
-                self._to_retry.append((now + RETRY_DELAY_S, write.only(failed)))
+            if failed := {at: reason for at, reason in answers if reason is not None}:
+                self._retry_later(write.only(list(failed)), next(iter(failed.values())), now)
             if acknowledged:
                 found.append((write.context, acknowledged))
         return found
@@ -76,6 +81,17 @@ class ReliableStore(Generic[Context]):
             self._to_retry = [entry for entry in self._to_retry if entry[0] > now]
             for write in due:
                 self._send(write)
+
+    def _retry_later(self, write: _Write[Context], reason: str, now: float) -> None:
+        self.retries += len(write.records)
+        self._to_retry.append((now + write.delay_s, replace(write, delay_s=min(2 * write.delay_s, RETRY_DELAY_MAX_S))))
+        if now >= self._next_log_at.get(write.topic, now):
+            self._next_log_at[write.topic] = now + LOG_AGAIN_S
+            key, value = max(write.records, key=lambda record: len(record[1]))
+            _log.warning(
+                "write_repeated topic=%s records=%d largest_key=%d largest_bytes=%d why=%s",
+                *(write.topic, len(write.records), int.from_bytes(key[:8], "big"), len(value), reason),
+            )
 
     def _send(self, write: _Write[Context]) -> None:
         if self._is_wanted is not None:

@@ -8,26 +8,26 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from quorate.cluster.node.code.handlers import NodeHandlers
-from quorate.cluster.node.code.missing_handlers import MissingHandlers
+from quorate.cluster.node.cancels.cancels import Cancels
+from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.delays.early_runs import EarlyRuns
-from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.handlers.handlers import NodeHandlers
+from quorate.cluster.node.handlers.missing_handlers import MissingHandlers
+from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.changes import OperatorChanges
-from quorate.cluster.node.members.upgrade import Upgrade
-from quorate.cluster.node.outcomes.cancels import Cancels
-from quorate.cluster.node.outcomes.dead import DeadTasks
-from quorate.cluster.node.outcomes.doubts import Doubts
-from quorate.cluster.node.outcomes.explanations import Explanations
-from quorate.cluster.node.outcomes.history import TaskHistory
-from quorate.cluster.node.outcomes.runs import NodeRuns
-from quorate.cluster.node.outcomes.tasks import NodeTasks
+from quorate.cluster.node.load.runs import NodeRuns
+from quorate.cluster.node.monitoring.views import NodeViews
+from quorate.cluster.node.queues.backlog import Backlog
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
-from quorate.cluster.node.submitting.backlog import Backlog
+from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.task_status.doubts import Doubts
+from quorate.cluster.node.task_status.explanations import Explanations
+from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
-from quorate.cluster.node.views import NodeViews
+from quorate.cluster.node.topics.upgrade import Upgrade
 from quorate.consensus import KeyService
 
 

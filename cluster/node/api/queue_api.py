@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.cluster.engine.outcomes.unfinished_pages import RUNNING, WAITING, FirstTasks, Query, merged_page
 from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.node.queues.unfinished_pages import RUNNING, WAITING, FirstTasks, Query, merged_page
 from quorate.cluster.values.views import DelayedPage, QueuesView, RunNowView, UnfinishedPage
 
 

@@ -25,11 +25,12 @@ from typing import NamedTuple
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
-from quorate.cluster.engine.delay.key_index import KeyIndex
-from quorate.cluster.engine.life.retry_record import last_error, last_traceback
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
+from quorate.cluster.node.delays.key_index import KeyIndex
+from quorate.cluster.node.retries.retry_record import last_error, last_traceback
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
@@ -71,14 +72,19 @@ class DelayLookup:
 
     `find` returns due times, and uses the cache. `records` returns whole records, and always scans.
 
-    `is_confirmed` takes a record's replacement ID and returns whether the record is replaced.
+    `is_confirmed` takes a record's replacement ID and returns whether the record is replaced. `watch` reports when a
+    tier was deleted and created again.
     """
 
     def __init__(
-        self, kafka: KafkaAccess | str, prefix: str, is_confirmed: Callable[[str], bool] = lambda _value: False
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        is_confirmed: Callable[[str], bool] = lambda _value: False,
+        watch: TopicWatch | None = None,
     ) -> None:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
-        self._is_replaced = is_confirmed
+        self._is_replaced, self._follower = is_confirmed, TopicFollower(watch or TopicWatch(kafka), self._topics)
         self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None  # a client that reads the end offsets of the tiers
         self._consumer: Consumer | None = None  # open only while lookups arrive
@@ -97,6 +103,7 @@ class DelayLookup:
         if not self._read_lock.acquire(timeout=max(0.0, deadline - called_at)):
             return {}, False
         try:
+            self._follow_topics()
             is_complete = True
             # While this call waited for the lock, another caller's scan may have searched for its keys too. Each key
             # is then either cached or known to be absent, and no further scan is needed.
@@ -121,6 +128,7 @@ class DelayLookup:
         if not keys or not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
             return found, not keys
         try:
+            self._follow_topics()
             return found, self._scan(set(keys), keep_latest, deadline)
         finally:
             self._read_lock.release()
@@ -128,12 +136,20 @@ class DelayLookup:
     def close_if_idle(self) -> None:
         """Drop the cache and close the Kafka clients if there was no recent lookup. Call this periodically."""
         if time.monotonic() - self._last_lookup_at > IDLE_TIMEOUT_S and self._read_lock.acquire(blocking=False):
-            self._index, self._cache, self._last_lookup_at = KeyIndex(), OrderedDict(), math.inf
-            for client in (self._consumer, self._ends):
-                if client is not None:
-                    client.close()
-            self._consumer = self._ends = None
+            self._forget()
             self._read_lock.release()
+
+    def _follow_topics(self) -> None:
+        if self._follower.take_replaced():
+            self._forget()
+
+    def _forget(self) -> None:
+        """Drop the index, the cache and the Kafka clients."""
+        self._index, self._cache, self._last_lookup_at = KeyIndex(), OrderedDict(), math.inf
+        for client in (self._consumer, self._ends):
+            if client is not None:
+                client.close()
+        self._consumer = self._ends = None
 
     def _fill_cache(self, keys: set[int], deadline: float) -> bool:
         """Scan for the keys that are not cached, trim the cache, and return whether the search was complete."""
@@ -200,10 +216,11 @@ class DelayLookup:
         nonempty = [TopicPartition(*partition) for partition, end in initial_ends.items() if end > 0]
         committed = committed_offsets(consumer, nonempty, _left_s(deadline)) if nonempty else []
         ends = self._ends.read(_left_s(deadline))
-        unindexed: dict[PartitionId, Span] = {}
-        for commit in committed:
-            partition = commit.topic, commit.partition
-            unindexed[partition] = self._index.unread(partition, max(0, commit.offset), ends[partition])
+        # A partition that was empty at first has no commit here, but a task may have moved into it since.
+        starts = {(commit.topic, commit.partition): max(0, commit.offset) for commit in committed}
+        unindexed = {
+            partition: self._index.unread(partition, starts.get(partition, 0), end) for partition, end in ends.items()
+        }
         return {partition: span for partition, span in unindexed.items() if span.first < span.stop}
 
     def _read(

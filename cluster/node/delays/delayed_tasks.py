@@ -18,10 +18,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from quorate.cluster.engine.life.retry_record import last_error
-from quorate.cluster.engine.outcomes.unfinished_pages import FirstTasks, Query, state_until_due
 from quorate.cluster.kafka.queries.open_records import OpenRecords, Record
 from quorate.cluster.node.delays.delay_lookup import is_confirmed
+from quorate.cluster.node.queues.unfinished_pages import FirstTasks, Query, state_until_due
+from quorate.cluster.node.retries.retry_record import last_error
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of

@@ -31,9 +31,15 @@ from typing import NamedTuple, Protocol
 
 from confluent_kafka import Message
 
-from quorate.cluster.engine.delay.clock_watch import ClockWatch
-from quorate.cluster.engine.delay.delay_flow import DelayFlow, Routes
-from quorate.cluster.engine.delay.delay_instructions import (
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.consuming.truncation import TruncationDetector
+from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
+from quorate.cluster.kafka.writing.producer import TaskProducer, record_position
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.delays.clock_watch import ClockWatch
+from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
+from quorate.cluster.node.delays.delay_instructions import (
     Instruction,
     Move,
     MovingRecord,
@@ -43,15 +49,10 @@ from quorate.cluster.engine.delay.delay_instructions import (
     TierPartition,
     TierRecord,
 )
-from quorate.cluster.engine.delay.due_runs import DueRuns
-from quorate.cluster.engine.life.retry_record import with_claim_required
-from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
-from quorate.cluster.kafka.consuming.truncation import TruncationDetector
-from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
-from quorate.cluster.kafka.writing.producer import TaskProducer, record_position
-from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.delays.delay_lookup import is_confirmed
+from quorate.cluster.node.delays.due_runs import DueRuns
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
+from quorate.cluster.node.retries.retry_record import with_claim_required
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.delayed_record import Delayed
@@ -70,6 +71,7 @@ TICK_INTERVAL_S = 0.002  # the least time between two rounds of due tasks, so th
 COMMIT_EVERY_S = 0.2
 HANDOVER_COMMIT_TIMEOUT_S = 1.0  # a handover then continues without the commit, and the next owner rereads some records
 DELETE_EVERY_S = 30.0
+VERIFY_TIMEOUT_S = 2.0  # if Kafka does not confirm the topics in time, the deletion waits for the next round
 SLOW_CHECK_EVERY_S = 1.0  # how often to look for offered tasks that run too long
 OFFERED_MAX = 10_000  # further due tasks go to the task topic
 SHORT_LANES = ("cpu-short", "io-short")  # a long task would delay the commits of its tier's partition
@@ -108,6 +110,8 @@ class Delayer:
         flushes: Delays a commit until the ledger has the outcomes of the committed tasks on disk.
         failed: Called if the thread dies.
         wall_s: The clock by which tasks are due.
+        watch: Reports when a tier is replaced, and receives the problems with Kafka.
+        is_refused: See `Routes`.
     """
 
     def __init__(
@@ -123,9 +127,13 @@ class Delayer:
         flushes: FlushBarrier,
         failed: Callable[[BaseException], None],
         wall_s: Callable[[], float] = time.time,
+        watch: TopicWatch | None = None,
+        is_refused: Callable[[str], bool] = lambda handler: False,
     ) -> None:
         self._ledger, self._sink, self._lane_for, self._flushes, self._wall_s = ledger, sink, lane_for, flushes, wall_s
-        self._consumer, self._deleter = TierConsumer(kafka, prefix, name), RecordDeleter(kafka)
+        self._watch = watch = watch or TopicWatch(kafka)
+        self._new_consumer = partial(TierConsumer, kafka, prefix, name, watch)
+        self._consumer, self._deleter = self._new_consumer(), RecordDeleter(kafka, watch.problems)
         self._tier_delays = delay_topics(prefix)
         routes = Routes(
             tasks=tasks_topic(prefix),
@@ -133,6 +141,7 @@ class Delayer:
             tier=partial(delay_topic, prefix),
             local_capacity=self._offer_capacity,
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
+            is_refused=is_refused,
         )
         self._delay_flow = DelayFlow(routes, executed=ledger.executed, is_confirmed=partial(is_confirmed, ledger))
         self._offered = DueRuns()  # the tasks that were offered to the sink and have not come back
@@ -151,6 +160,7 @@ class Delayer:
         self._grants: Mapping[int, Grant] = {}
         self._handover_deadlines: dict[int, float] = {}  # the deadline of each handover, by partition number
         self._released: set[tuple[int, int]] = set()  # partition number and epoch of each finished handover
+        self._interrupted: set[tuple[int, int]] = set()  # the same for the grants that had to start over
         # The current *assignment* of each owned partition: a numbered period of ownership. Offsets from an earlier
         # period are not committed.
         self._partitions: dict[PartitionId, TierPartition] = {}
@@ -198,6 +208,8 @@ class Delayer:
     def _run(self) -> None:
         try:
             while not self._thread.stopping.is_set():
+                if self._consumer.follower.take_replaced():
+                    self._start_over()
                 if self._consumer.refresh_counts() or self._new_grants != self._grants:
                     self._apply_grants(self._new_grants)
                 self._step()
@@ -208,6 +220,15 @@ class Delayer:
                 self._step()
         finally:
             self._consumer.close()
+
+    def _start_over(self) -> None:
+        """Drop all partitions because a tier was replaced. A new consumer then reads them as a new owner would."""
+        for number in self._grants:
+            self._drop_partitions(number)
+        self._to_delete, self._interrupted = {}, {(number, grant.epoch) for number, grant in self._grants.items()}
+        self._consumer.errors.clear()
+        self._consumer.close()
+        self._consumer = self._new_consumer()
 
     def _apply_grants(self, grants: Mapping[int, Grant]) -> None:
         """Drop the partitions that were lost, begin the requested handovers, and start reading new partitions."""
@@ -226,10 +247,9 @@ class Delayer:
                 self._delay_flow.leave(number)
         for topic, number in gained:
             assigned = self._new_assignment((topic, number))
-            # `is_clean` says whether the previous owner handed the partition over gracefully.
-            self._delay_flow.assigned(
-                assigned, self._tier_delays[topic], self._now_ms(), is_clean=grants[number].is_clean
-            )
+            # Without a graceful handover, due tasks may still be running, and must be claimed.
+            is_clean = grants[number].is_clean and (number, grants[number].epoch) not in self._interrupted
+            self._delay_flow.assigned(assigned, self._tier_delays[topic], self._now_ms(), is_clean=is_clean)
         if gained:
             self._consumer.assign(gained)
 
@@ -290,8 +310,9 @@ class Delayer:
             self._finish_handovers(now)
         if now >= self._next_delete:
             self._next_delete = now + DELETE_EVERY_S
-            self._deleter.delete_below(self._to_delete)
-            self._to_delete = {}
+            if self._to_delete and self._consumer.follower.verify(VERIFY_TIMEOUT_S):
+                self._deleter.delete_below(self._to_delete)
+                self._to_delete = {}
 
     def _read_messages(self, messages: Sequence[Message]) -> None:
         """Pass the records to `DelayFlow` by partition.
@@ -305,6 +326,7 @@ class Delayer:
                 continue
             if self._truncation.is_truncated(partition, offset, message.leader_epoch()):
                 log.warning("log_became_shorter topic=%s partition=%d offset=%d", topic, number, offset)
+                self._watch.look_soon()  # the topic may have been replaced
                 former = self._partitions[partition]
                 # The records collected so far were read before the truncation, so they belong to the former assignment.
                 self._execute(self._delay_flow.read(former, groups.pop(partition, []), self._now_ms()))
@@ -325,6 +347,7 @@ class Delayer:
                 case Pause(tier_partition=assigned):
                     self._consumer.pause((assigned.topic, assigned.partition))
                 case Resume(tier_partition=assigned, offset=offset):
+                    self._truncation.sought((assigned.topic, assigned.partition), offset)
                     self._consumer.resume((assigned.topic, assigned.partition), offset)
 
     def _offer(self, run: RunHere) -> None:

@@ -17,10 +17,10 @@ import logging
 import time
 from collections.abc import Sequence
 
-from quorate.cluster.engine.life.retry_record import with_claim_required
-from quorate.cluster.engine.outcomes.unfinished_pages import NOT_DELAYED
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.queues.unfinished_pages import NOT_DELAYED
+from quorate.cluster.node.retries.retry_record import with_claim_required
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of

@@ -10,6 +10,8 @@ two consequences:
   version do join the group. Each commit is therefore repeated until Kafka confirms it.
 - Kafka expires the offsets of a group without members. All offsets are therefore *renewed* (committed again)
   periodically.
+
+A commit carries the stamp of its topic (`commit_stamp.py`). Reading ignores a commit that was made for a deleted topic.
 """
 
 from __future__ import annotations
@@ -19,23 +21,28 @@ import math
 import time
 from collections.abc import Collection, Sequence
 
-from confluent_kafka import KafkaError, KafkaException, Message, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Message, TopicPartition
 
+from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
-from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
+from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
+from quorate.cluster.kafka.consuming.opening import epoch_of
+from quorate.cluster.kafka.consuming.reader_errors import TRANSIENT, ReaderErrors
 from quorate.cluster.kafka.consuming.resume_check import ResumeCheck
+from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.commit_stamp import is_for_another_topic, stamped_metadata
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import delay_group, delay_topics
 
 FETCH_RECORDS_MAX = 1000
 KAFKA_TIMEOUT_S = 1.0
+OPEN_TIMEOUT_MAX_S = 8.0  # the wait for the committed offsets doubles up to this, for slow connections
 REFRESH_EVERY_S = 60.0  # how often partitions are counted, since an operator may add partitions
 RETRY_S = 0.5
 COMMIT_TIMEOUT_S = 10.0  # after this, a commit counts as lost
 RENEW_EVERY_S = 600.0
 WARN_EVERY_S = 60.0
-OFFSETS_UNKNOWN = "Failed to fetch committed offset"  # the client library has no error code for this
 PROPERTIES = {
     "auto.offset.reset": "earliest",  # a reset may be silent, because `Delayer` detects a truncated log itself
     # Partitions are paused often, which discards what was read ahead, so read only a little ahead.
@@ -56,18 +63,24 @@ class TierConsumer:
     Attributes:
         counts: The number of partitions of each tier, by topic. A tier is missing until Kafka has reported it.
         errors: Notes the errors that Kafka delivers among the records.
+        follower: The identities of the tiers. After a replacement, the caller must use a new `TierConsumer`.
     """
 
-    def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str) -> None:
-        overrides = {"client.id": name, "on_commit": self._on_commit}
+    def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str, watch: TopicWatch | None = None) -> None:
+        watch = watch or TopicWatch(kafka)
+        self._problems, self._name = watch.problems, f"{delay_group(prefix)}.*"
+        self.follower = TopicFollower(watch, delay_topics(prefix))
+        overrides = {"client.id": name, "on_commit": self._on_commit, "throttle_cb": self._problems.throttled}
         self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | overrides)
         self._topics = list(delay_topics(prefix))
         # Uses the first record of each newly assigned partition to check whether the log was truncated since the
         # offset was committed, and rewinds the partition if so.
         self._resume_check = ResumeCheck(self._consumer)
-        self.errors = ReaderErrors("delay")
+        self.errors = ReaderErrors(self._name, self._problems)
         self.counts: dict[str, int] = {}
         self._assigned: set[PartitionId] = set()
+        self._unopened: set[PartitionId] = set()  # assigned, but the committed offset is not known yet
+        self._open_timeout_s = KAFKA_TIMEOUT_S
         self._offsets: dict[PartitionId, TopicPartition] = {}  # the latest offsets given to `store`
         self._unconfirmed: set[PartitionId] = set()  # the partitions whose stored offset Kafka has not confirmed
         # The earliest monotonic time at which each action is next taken.
@@ -75,7 +88,7 @@ class TierConsumer:
         self._commit_at = 0.0  # send a commit
         self._warn_at = 0.0  # log a failed commit
         self._renew_at = time.monotonic() + RENEW_EVERY_S  # commit all offsets again
-        self._reassign_at = math.inf  # call `_reassign_unread`
+        self._open_at = 0.0  # call `_open`
         self.close = self._consumer.close
 
     def refresh_counts(self) -> bool:
@@ -93,15 +106,47 @@ class TierConsumer:
 
     def assign(self, partitions: Collection[PartitionId]) -> None:
         """Start reading these partitions at their committed offsets."""
-        parts = [TopicPartition(*each) for each in partitions]
         self._assigned.update(partitions)
-        self._resume_check.assigned(parts)
-        self._consumer.incremental_assign(parts)
+        self._unopened.update(partitions)
+
+    def _open(self) -> None:
+        """Look up the committed offsets of the unopened partitions, and start reading them.
+
+        The client library could do that itself, but it ignores stamps, and gives up if its first query fails.
+        """
+        self._open_at = time.monotonic() + RETRY_S
+        request = [TopicPartition(*each) for each in self._unopened]
+        try:
+            commits = self._consumer.committed(request, timeout=self._open_timeout_s)
+        except KafkaException as error:
+            self._open_at = time.monotonic() + self._open_timeout_s
+            self._open_timeout_s = min(2 * self._open_timeout_s, OPEN_TIMEOUT_MAX_S)
+            return self.errors.add(error.args[0])
+        starts = []
+        for commit in commits:
+            partition = commit.topic, commit.partition
+            if commit.error is not None:
+                self.errors.add(commit.error)
+                continue
+            self._unopened.remove(partition)
+            if commit.offset < 0:
+                starts.append(TopicPartition(*partition, OFFSET_BEGINNING))
+            elif is_for_another_topic(commit.metadata, self.follower.stamp(commit.topic)):
+                _log.warning("commit_ignored topic=%s partition=%d committed=%d", *partition, commit.offset)
+                starts.append(TopicPartition(*partition, OFFSET_BEGINNING))
+                self.store(partition, 0, UNKNOWN)  # queries for delayed tasks also start at the committed offset
+            else:
+                starts.append(commit)
+                self._resume_check.assigned([commit])
+        self._consumer.incremental_assign(starts)
+        if not self._unopened:
+            self._open_at, self._open_timeout_s = 0.0, KAFKA_TIMEOUT_S
 
     def unassign(self, partitions: Collection[PartitionId]) -> None:
         """Stop reading and committing these partitions."""
-        parts = [TopicPartition(*each) for each in partitions]
+        parts = [TopicPartition(*each) for each in partitions if each not in self._unopened]
         self._assigned.difference_update(partitions)
+        self._unopened.difference_update(partitions)
         self._unconfirmed.difference_update(partitions)
         self._offsets = {each: offset for each, offset in self._offsets.items() if each in self._assigned}
         self._resume_check.revoked(parts)
@@ -120,8 +165,8 @@ class TierConsumer:
 
     def poll(self, timeout_s: float) -> Message | None:
         """Wait for the next message."""
-        if time.monotonic() >= self._reassign_at:
-            self._reassign_unread()
+        if self._unopened and self.follower.knows_topics() and time.monotonic() >= self._open_at:
+            self._open()
         return self._consumer.poll(math.ceil(timeout_s * 1000) / 1000)  # the library rounds down to milliseconds
 
     def records(self, first: Message) -> Sequence[Message]:
@@ -130,26 +175,12 @@ class TierConsumer:
         Error messages are left out, as are the records of partitions that the resume check has rewound.
         """
         messages = [first, *self._consumer.consume(FETCH_RECORDS_MAX - 1, 0)]
-        records = self.errors.records(messages)
-        has_errors = len(records) < len(messages)
-        if has_errors and any(OFFSETS_UNKNOWN in str(message.error()) for message in messages):
-            self._reassign_at = min(self._reassign_at, time.monotonic() + RETRY_S)
-        return self._resume_check.validated(records)
-
-    def _reassign_unread(self) -> None:
-        """Unassign and reassign the partitions that have delivered no record yet.
-
-        If the client library's query for a partition's committed offset fails, for example while the group's
-        coordinator moves, the library neither repeats the query nor reads the partition.
-        """
-        self._reassign_at = math.inf
-        if parts := [TopicPartition(*each) for each in self._resume_check.unchecked]:
-            self._consumer.incremental_unassign(parts)
-            self._consumer.incremental_assign(parts)
+        return self._resume_check.validated(self.errors.records(messages))
 
     def store(self, partition: PartitionId, offset: int, leader_epoch: int) -> None:
         """Set the offset that `commit` sends for an assigned partition."""
-        self._offsets[partition] = TopicPartition(*partition, offset, leader_epoch=leader_epoch)
+        metadata = stamped_metadata(self.follower.stamp(partition[0]))
+        self._offsets[partition] = TopicPartition(*partition, offset, metadata, leader_epoch)
         self._unconfirmed.add(partition)
 
     def unconfirmed(self) -> set[int]:
@@ -175,11 +206,12 @@ class TierConsumer:
     def _renew(self) -> None:
         """Have all offsets committed again, including those of idle partitions, so that Kafka does not expire them."""
         self._unconfirmed.update(self._offsets)
-        if idle := [TopicPartition(*each) for each in self._assigned - self._offsets.keys()]:
+        if idle := [TopicPartition(*each) for each in self._assigned - self._unopened - self._offsets.keys()]:
             for part in self._consumer.committed(idle, timeout=KAFKA_TIMEOUT_S):
-                if part.offset >= 0:
-                    epoch = -1 if part.leader_epoch is None else part.leader_epoch
-                    self.store((part.topic, part.partition), part.offset, epoch)
+                if is_for_another_topic(part.metadata, self.follower.stamp(part.topic)):
+                    self.store((part.topic, part.partition), 0, UNKNOWN)
+                elif part.offset >= 0:
+                    self.store((part.topic, part.partition), part.offset, epoch_of(part))
 
     def _on_commit(self, error: KafkaError | None, parts: list[TopicPartition]) -> None:
         """Note which offsets Kafka has confirmed, and set when the next commit may be sent."""
@@ -191,6 +223,8 @@ class TierConsumer:
         if not error:  # a commit can also fail for single partitions
             error = next((part.error for part in parts if part.error), None)
         self._commit_at = now if error is None else now + RETRY_S
+        if error is not None and error.code() not in TRANSIENT:
+            self._problems.report_error(Action.COMMIT, self._name, error)
         if error is not None and now >= self._warn_at:
             self._warn_at = now + WARN_EVERY_S
             _log.warning("delay_offsets_not_committed why=%s: retrying", error.name())

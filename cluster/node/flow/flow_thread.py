@@ -27,7 +27,10 @@ from typing import Protocol, assert_never
 
 from pyroaring import BitMap64
 
-from quorate.cluster.engine.dispatch.instructions import (
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.dispatch.instructions import (
     Copy,
     Deliver,
     Discard,
@@ -38,16 +41,13 @@ from quorate.cluster.engine.dispatch.instructions import (
     TierResult,
     Vanished,
 )
-from quorate.cluster.engine.dispatch.task_queues import TaskQueues
-from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits, TenantShares
-from quorate.cluster.engine.life.fast_path_events import Complete, GiveBack
-from quorate.cluster.kafka.consuming.log_scanner import LogScanner
-from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.kafka.writing.reliable_store import ReliableStore
-from quorate.cluster.node.flow.history_buffer import HistoryBuffer
+from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, Signal
 from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.lifecycle.instructions import Complete
+from quorate.cluster.node.limits.tenant_limits import TenantLimits, TenantShares
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
@@ -112,7 +112,7 @@ class FlowThread:
         self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=first_loan)
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
         # Writes the records of `Copy` instructions to the task topic, and retries until Kafka has them.
-        self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake)
+        self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake, self._queues.needs_copy)
         # These methods of `TasksInFlight` are exposed here for other threads.
         self.retried = tasks.retried  # returns the number of retries by handler
         self.died = tasks.died  # returns the number of dead-lettered tasks by handler
@@ -217,7 +217,7 @@ class FlowThread:
         self._copies.send_again(now)
         self._report_settled(now)
         if self._may_start() and queues.has_candidates():
-            free_bytes = HELD_BYTES_MAX - tasks.held_bytes
+            free_bytes = HELD_BYTES_MAX - tasks.life.held_bytes.total()
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
         # Marks may be held back to batch them, unless a caller on any node or a partition handover is waiting for them.
         has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
@@ -227,12 +227,7 @@ class FlowThread:
         self._publish(now)
 
     def _may_start(self) -> bool:
-        """Return whether tasks may start: the node is connected, and not stopping, drained or isolating a task.
-
-        A task that may have crashed a node is *isolated*, which means that it runs alone.
-        """
-        is_active = self._is_connected and not self._tasks.is_stopping and not self.is_drained
-        return is_active and not self._tasks.life.is_isolating
+        return self._is_connected and not self._tasks.is_stopping and not self.is_drained
 
     def _handle_item(self, item: Item, now: float, wall_ms: int) -> None:
         """Pass one inbox item to the queues or to the tasks in flight."""
@@ -240,10 +235,10 @@ class FlowThread:
         match item:
             case DoneKeys(keys=keys, run_s=run_s):  # tasks that returned None
                 self._charge_tenants(run_s.items())
-                tasks.router.done(keys, run_s, now)
+                tasks.done(keys, run_s, now)
             case list():  # outcomes from the executor
                 self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
-                tasks.router.ended(item, now)
+                tasks.ended(item, now)
             case Signal():  # any other signal only wakes the thread
                 if item is Signal.STOP:
                     tasks.stopping(now)
@@ -284,9 +279,6 @@ class FlowThread:
         tasks = self._tasks
         for instruction in instructions:
             match instruction:
-                case Deliver(records=records) if tasks.life.is_isolating:
-                    # These were chosen before the isolation began, and must not run beside the isolated task.
-                    tasks.settled.append(GiveBack(origin=records.origin, offsets=records.offsets))
                 case Deliver(records=records, claims=claims):  # start these tasks on this node
                     self._queues.counters["delivered"] += len(records.offsets)
                     self._has_tenants |= bool(records.origin.queue.tenant)

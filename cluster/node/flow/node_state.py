@@ -3,29 +3,27 @@
 The dispatcher chooses which queued task starts next. It runs on the node's *flow thread*, and groups the tasks into
 *queues* by handler, kind, priority and tenant. It identifies a task by its *key*, an integer ID.
 
-A task is *in flight* from when it is dispatched until it is finished or returned to its queue. During that time it is
-in one of two state machines: `FastPath` for first runs of at-least-once tasks, or `TaskLife` for all others.
+A task is *in flight* from when it is dispatched until it is finished or returned to its queue.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from quorate.cluster.engine.dispatch.instructions import AssignmentId
-from quorate.cluster.engine.life.fast_path import FastPath
-from quorate.cluster.engine.life.task_life import TaskLife
-from quorate.cluster.engine.tables.cancels import CancelsTable
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.renames import Rename
-from quorate.cluster.engine.tables.task_order import OrderTable
-from quorate.cluster.node.code.labels import ClusterLabels
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.dispatch.instructions import AssignmentId
+from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService
-from quorate.executor import Executor
+from quorate.executor import Batch, Executor
 from quorate.executor.handlers.parameters import misfit
 
 
@@ -53,19 +51,12 @@ class FlowContext:
 
 
 class LiveNodeState:
-    """The node's state as the flow thread sees it. `key in state` is true for a key in flight here."""
+    """The node's state as the flow thread sees it."""
 
-    def __init__(self, context: FlowContext, fast_path: FastPath, life: TaskLife) -> None:
+    def __init__(self, context: FlowContext, life: TaskLife) -> None:
         self._context, self._handlers = context, context.executor.handlers
-        self._fast_path, self._life, self.orders = fast_path, life, context.orders
-
-    def __contains__(self, key: object) -> bool:
-        return isinstance(key, int) and (key in self._fast_path or key in self._life)
-
-    @property
-    def in_flight(self) -> Container[int]:
-        """The keys in flight. This object serves as the container, so that no set has to be built."""
-        return self
+        self.in_flight, self.orders = life, context.orders
+        self.held_bytes: Mapping[str, int] = life.held_bytes
 
     @property
     def rules(self) -> OperatorRules:
@@ -74,11 +65,13 @@ class LiveNodeState:
 
     def keys_from(self, assignment_id: AssignmentId) -> list[int]:
         """Return the keys in flight that came from one partition assignment or one loan from another node."""
-        claimed = self._life.records(self._life.keys())
-        return [
-            *self._fast_path.keys_from(assignment_id),
-            *(one.task.key for one in claimed if one.origin.assignment_id == assignment_id),
-        ]
+        records = self.in_flight.records(self.in_flight.keys())
+        return [record.task.key for record in records if record.origin.assignment_id == assignment_id]
+
+    def batch(self, handler: str) -> Batch | None:
+        """Return the handler's `batch` option, if this node has the handler."""
+        declared = self._handlers.get(handler)
+        return None if declared is None else declared.batch
 
     def peers(self) -> Collection[str]:
         """Return the addresses of the nodes that this node is connected to."""

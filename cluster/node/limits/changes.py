@@ -19,10 +19,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from quorate.cluster.engine.tables import legacy_limits
-from quorate.cluster.engine.tables.cluster_version import VersionTable
-from quorate.cluster.engine.tables.drains import drain_refusal, drained_nodes
-from quorate.cluster.engine.tables.limit_commands import (
+from quorate.cluster.node.limits import legacy_limits
+from quorate.cluster.node.limits.drains import drain_refusal, drained_nodes
+from quorate.cluster.node.limits.limit_commands import (
     CLUSTER_WIDE,
     Change,
     Kind,
@@ -33,10 +32,11 @@ from quorate.cluster.engine.tables.limit_commands import (
     parse_change,
 )
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.reachability import is_refused
-from quorate.cluster.node.submitting.confirmed_store import UNIQUE_VALUE
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, unique_in_use_message
+from quorate.cluster.values.task import UNIQUE_VALUE
 from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuorum
 from quorate.consensus import Refused as RefusedByLedger
 

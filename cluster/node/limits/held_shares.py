@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from quorate.cluster.engine.load.fair_shares import ShareRequest
+from quorate.cluster.node.limits.fair_shares import ShareRequest
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Share, ShareRow
 
 REQUEST_TIMEOUT_S = 2.0

@@ -16,10 +16,10 @@ import logging
 import threading
 from collections.abc import Callable, Mapping
 
-from quorate.cluster.engine.tables.limit_commands import Kind
-from quorate.cluster.engine.tables.limits import LimitsState, LimitsTable
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.totals import restrict_to_shares, totals_of
+from quorate.cluster.node.limits.limit_commands import Kind
+from quorate.cluster.node.limits.limits_table import LimitsState, LimitsTable
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.totals import restrict_to_shares, totals_of
 from quorate.executor import Executor, Lane
 
 LOGGED_MAX = 50  # a node that catches up on many changes logs only this many of the newest

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from quorate.cluster.engine.tables.limit_commands import Change
-from quorate.cluster.engine.tables.limits import LimitsState
+from quorate.cluster.node.limits.limit_commands import Change
+from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.values.views import ChangeView, LimitsView
 
 

@@ -19,18 +19,24 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
+from typing import Protocol
 
-from quorate.cluster.engine.load.fair_shares import LocalUsage, ShareRequest, plan_share
-from quorate.cluster.engine.tables.totals import RATE, RATE_UNITS, totals_of
-from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.limits.fair_shares import LocalUsage, ShareRequest, plan_share
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.limits.totals import RATE, RATE_UNITS, totals_of
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
 POLL_S = 0.05  # the time between two rounds of planning
 TURN_S = 2.0  # if a total does not divide evenly, the remainder rotates among the nodes at this interval
+
+
+class WaitingCounts(Protocol):
+    """What the flow thread reports: the tasks that have not reached the executor, by handler and kind."""
+
+    waiting: Mapping[tuple[str, str], int]
 
 
 class SharedTotals:
@@ -49,7 +55,7 @@ class SharedTotals:
         limits: LimitsInForce,
         ledger: KeyService,
         executor: Executor,
-        flow: FlowThread,
+        flow: WaitingCounts,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:

@@ -16,12 +16,13 @@ The ledger tracks at most a thousand limits, so unused shares are returned immed
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable
+from typing import Protocol
 
-from quorate.cluster.engine.dispatch.tenant_limits import TenantLimits, TenantShares
-from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.limits.held_shares import HeldShares
+from quorate.cluster.node.limits.tenant_limits import TenantLimits, TenantShares, subjects_allowed
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
 
@@ -31,11 +32,19 @@ IDLE_POLL_S = 0.5
 TURN_S = 2.0
 
 
+class TenantDispatch(Protocol):
+    """The part of `FlowThread` that applies the shares."""
+
+    tenants_changed: threading.Event
+
+    def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares: ...
+
+
 class TenantLeases:
     """Keeps this node's shares up to date from `start` until `stop`. `failed` is called if the thread raises."""
 
-    def __init__(self, flow: FlowThread, ledger: KeyService, *, failed: Callable[[BaseException], None]) -> None:
-        self._flow, self._shares = flow, HeldShares(ledger)
+    def __init__(self, flow: TenantDispatch, ledger: KeyService, *, failed: Callable[[BaseException], None]) -> None:
+        self._flow, self._ledger, self._shares = flow, ledger, HeldShares(ledger)
         self._thread = WatchedThread("tenants", self._run, failed)
         self.start = self._thread.start
 
@@ -65,10 +74,12 @@ class TenantLeases:
             return False
         session = shares.session  # this node's registration in the ledger, to which its shares belong
         limit_names = shares.names()  # the limits of which this node holds or wants a share
+        nodes = sum(each.open for each in self._ledger.sessions())
+        allowed = subjects_allowed(len(limit_names), self._ledger.shared_totals(), max(1, nodes))
         now = time.monotonic()
         # `allot_tenants` calls the function while the flow thread is between two passes of its loop.
         desired_shares = self._flow.allot_tenants(
-            lambda tenants: tenants.allot(session, shares.own_share, limit_names, shares.others, rotation, now)
+            lambda tenants: tenants.allot(session, shares.own_share, limit_names, shares.others, rotation, now, allowed)
         )
         return self._request(desired_shares)
 

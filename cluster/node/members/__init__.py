@@ -1,1 +1,1 @@
-"""This node's membership in the cluster, and what it knows of the other nodes."""
+"""Membership: the nodes' status reports (`node_news.py`), their liveness, the cluster version and the voters."""

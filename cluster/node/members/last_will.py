@@ -3,7 +3,7 @@
 A node's claims normally stay valid until its lease ends. However, the executor's fork server briefly outlives the node.
 Once the kernel reports that the node and all its runners are gone, the fork server executes `client/last_will.py`. That
 program asks any live node to close the session, so the claims are taken over immediately. If it cannot run, as when the
-machine fails, the lease expires as usual.
+machine fails, the lease expires as usual. A node that accepts remote workers leaves no last will.
 
 `KeyService` is this node's access to the ledger, the state that Raft replicates. A session is the period in which a
 node may hold claims, which are ledger entries that give it the right to run a task. It stays open while the node renews
@@ -16,7 +16,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-from quorate.cluster.engine.members.node_news import decode_news
+from quorate.cluster.node.members.node_news import decode_news
 from quorate.consensus import KeyService, TlsFiles
 from quorate.executor import Executor
 

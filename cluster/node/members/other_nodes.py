@@ -6,8 +6,8 @@ receives them.
 
 from __future__ import annotations
 
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
-from quorate.cluster.engine.members.node_news import NodeNews, decode_news
+from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
+from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.consensus import KeyService
 
 STATUS_EXPIRES_S = 10.0  # a node that is silent for longer is ignored

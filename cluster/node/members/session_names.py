@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from quorate.cluster.engine.members.node_news import decode_news
+from quorate.cluster.node.members.node_news import decode_news
 from quorate.consensus import KeyService, SessionView
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import time
 
-from quorate.cluster.engine.members.votes import VoterReplacement
+from quorate.cluster.node.members.votes import VoterReplacement
 from quorate.consensus import ConsensusError, KeyService
 
 CHANGE_S = 3.0  # short, because a non-voting node already has all the replicated state

@@ -1,1 +1,1 @@
-"""Answers queries about the queues: counts by handler, and lists of unfinished tasks."""
+"""Queries about the queues: counts by handler, and lists of unfinished tasks."""

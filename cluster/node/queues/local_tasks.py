@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 
-from quorate.cluster.engine.outcomes.queue_messages import PartitionOffsets, Reply
-from quorate.cluster.engine.outcomes.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply
+from quorate.cluster.node.queues.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.views import UnfinishedView

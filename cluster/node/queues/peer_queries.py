@@ -14,8 +14,8 @@ import secrets
 import time
 from collections.abc import Callable
 
-from quorate.cluster.engine.outcomes.queue_messages import MAGIC, Reply, decode_message, encode_message
-from quorate.cluster.engine.outcomes.unfinished_pages import Query
+from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, decode_message, encode_message
+from quorate.cluster.node.queues.unfinished_pages import Query
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor.errors import ExecutorError

@@ -12,10 +12,10 @@ import time
 from collections.abc import Container, Sequence
 from contextlib import closing
 
-from quorate.cluster.engine.outcomes.queue_messages import PartitionOffsets
-from quorate.cluster.engine.outcomes.unfinished_pages import PAGE_BYTES_MAX, PartitionRows, Query, size_of
 from quorate.cluster.kafka.queries.chosen_records import read_chosen
 from quorate.cluster.node.queues.local_tasks import named_partition
+from quorate.cluster.node.queues.queue_messages import PartitionOffsets
+from quorate.cluster.node.queues.unfinished_pages import PAGE_BYTES_MAX, PartitionRows, Query, size_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key

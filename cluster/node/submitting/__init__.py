@@ -1,1 +1,1 @@
-"""Accepting new tasks: keys, deduplication and backpressure."""
+"""Accepting new tasks (`submits.py`): their validation, keys, deduplication and backpressure."""

@@ -28,15 +28,14 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
-from quorate.cluster.engine.tables.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
 # The retry of a dead-lettered task gets a unique value with this prefix, so that repeating the request adds no task.
 DEAD_VALUE = "dead:"
-UNIQUE_VALUE = "unique:"  # prefix of submitted values, so that they cannot collide with internal ones
 ORDER_IS_FULL = (
     f"the order key has {TASKS_PER_ORDER_MAX:,} unfinished tasks, or the cluster has {TASKS_MAX:,} tasks with "
     "order keys: submit again when some have finished"
@@ -132,7 +131,9 @@ def _bind(ledger: KeyService, tasks: Sequence[ToStore], deadline: float) -> tupl
         # Once a task of an order has failed, the later tasks of that order fail too, so that none overtakes it.
         answer = failed_orders.get(task.order) or answers.get(index)
         if isinstance(answer, Exception):
-            results.append(Stored(task.key, error=f"task {task.key} was not stored: {answer}"))
+            results.append(
+                Stored(task.key, error=f"task {task.key} was not stored: {why_ledger_failed(ledger, answer)}")
+            )
             if task.order:
                 failed_orders[task.order] = answer
             continue
@@ -145,6 +146,12 @@ def _bind(ledger: KeyService, tasks: Sequence[ToStore], deadline: float) -> tupl
         if not is_confirmed:
             to_write.setdefault(key, task)
     return results, to_write
+
+
+def why_ledger_failed(ledger: KeyService, error: Exception) -> str:
+    """Return the reason for a failed ledger call, and add the cause if this node's disk is full."""
+    why = str(error) or "the ledger did not answer in time"  # the timeout of a future has no message
+    return f"{why} (on this node, {disk_full})" if (disk_full := ledger.disk_full) else why
 
 
 def _order_pairs(records: Mapping[int, ToStore]) -> list[Pair]:
@@ -166,9 +173,9 @@ def _change_orders(
             batch_command = command(pairs[first : first + PAIRS_MAX])
             refused = ledger.command(batch_command, timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
-            remaining = (key for _, key in pairs[first:])
+            remaining, why = (key for _, key in pairs[first:]), why_ledger_failed(ledger, error)
             return failed | {
-                key: Stored(key, error=f"task {key} has no position in its order: {error}") for key in remaining
+                key: Stored(key, error=f"task {key} has no position in its order: {why}") for key in remaining
             }
         failed |= {key: Stored(key, error=ORDER_IS_FULL, is_full=True) for key in refused}
     return failed

@@ -25,13 +25,13 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from quorate.cluster.engine.load.admission import Admission
-from quorate.cluster.engine.load.backlog_counts import ClusterBacklog, LaneBacklog
-from quorate.cluster.engine.members.call_check import call_refusal, module_mismatch_warning
-from quorate.cluster.engine.members.handler_directory import HandlerDirectory
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.submitting.confirmed_store import UNIQUE_VALUE, ToStore, bind_and_store
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.load.backlog_counts import ClusterBacklog, LaneBacklog
+from quorate.cluster.node.members.handler_directory import HandlerDirectory
+from quorate.cluster.node.submitting.admission import Admission
+from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning, rebuilds_models
+from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store, why_ledger_failed
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
@@ -59,11 +59,11 @@ from quorate.cluster.values.refusals import (
     tenant_digest,
     unique_until_ms,
 )
-from quorate.cluster.values.task import NewTask, Submitted
+from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import Guarantee, Handler
-from quorate.executor.encoding.payload import CallShape, call_shape
+from quorate.executor.encoding.payload import CallShape, call_shape, model_refusal
 
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
@@ -240,7 +240,7 @@ class Submits:
         try:
             return self._ledger.reserve(count, timeout_s=self._await_key_permission(timeout_s))
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"cannot reserve keys: {error}") from error
+            raise Unavailable(f"cannot reserve keys: {why_ledger_failed(self._ledger, error)}") from error
 
     def prepare_retry(self, envelope: Envelope, priority: str) -> tuple[str, bytes] | Submitted:
         """Return the topic and record for the retry of a dead task, or the refusal. Raises `RecordError`."""
@@ -288,7 +288,7 @@ class Submits:
         try:
             return self._blocks.issue_keys(count, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"cannot reserve keys for new tasks: {error}") from error
+            raise Unavailable(f"cannot reserve keys for new tasks: {why_ledger_failed(self._ledger, error)}") from error
 
     def _encode(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
         """Encode a task, and return its topic, its record and its due time. Raises `RecordError`.
@@ -420,15 +420,20 @@ class Submits:
 
     def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
         """Refuse arguments that do not fit the handler's parameters."""
-        local = self._handlers.get(handler)
-        versions = {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
-        reason = call_refusal(handler, versions, call, unsure)
+        reason = call_refusal(handler, self._versions(handler), call, unsure)
         return None if reason is None else Submitted(key=0, error=reason, code="invalid")
+
+    def _versions(self, handler: str) -> set[str | None]:
+        """Return the parameters of each version of the handler in the cluster."""
+        local = self._handlers.get(handler)
+        return {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
 
     def _refuse_task(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:
         """Return why this task is refused, because of its route, its options or its key, or None."""
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
+        if (reason := model_refusal(task.arguments)) and rebuilds_models(self._versions(task.handler)):
+            return Submitted(key=task.key, error=reason, code="invalid")
         if task.order_key and not route.header:
             error = "order_key is not available until all nodes are upgraded to version 0.3"
             return Submitted(key=task.key, error=error, code="invalid")

@@ -1,1 +1,1 @@
-"""Which cluster owns the topics, and rebuilding a lost ledger from them."""
+"""The Kafka topics: which cluster owns them, their settings and upgrades, and rebuilding a lost ledger from them."""

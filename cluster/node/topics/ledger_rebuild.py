@@ -23,12 +23,12 @@ from itertools import islice, pairwise
 
 from pyroaring import BitMap64
 
-from quorate.cluster.engine.life.run_rules import ABANDONED
-from quorate.cluster.engine.outcomes.dead_search import task_key_of
-from quorate.cluster.engine.tables.task_order import PAIRS_MAX, OrderTable, remove
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.span_reader import newest_key
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.node.dead_letters.dead_search import task_key_of
+from quorate.cluster.node.lifecycle.run_rules import ABANDONED
+from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead

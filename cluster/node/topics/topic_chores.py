@@ -1,7 +1,7 @@
 """Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else.
 
-Every node checks the topics' settings once. The leader also keeps the owner record current, counts the delayed tasks
-and deletes old dead-letter records.
+Every node checks the topics' settings when it starts, and again after a topic was replaced. The leader also keeps the
+owner record current, counts the delayed tasks and deletes old dead-letter records.
 
 The leader is the Raft leader, as `KeyService` reports it. The *owner record* says which cluster and nodes use the
 topics. The *delay tiers* are the topics in which delayed tasks wait.
@@ -13,7 +13,10 @@ import logging
 from collections.abc import Callable
 
 from quorate.cluster.kafka.queries.lag import LagReader
-from quorate.cluster.node.outcomes.settled_records import SettledRecords
+from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
+from quorate.cluster.node.dead_letters.settled_records import SettledRecords
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.topics.lost_orders import LostOrders
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.values.errors import Unavailable
@@ -40,10 +43,14 @@ class TopicChores:
         ledger: KeyService,
         settled: SettledRecords,
         ownership: TopicOwnership,
+        orders: OrderTable,
+        watch: TopicWatch,
         *,
         failed: Callable[[BaseException], None],
     ) -> None:
         self._settings, self._ledger, self._settled, self._ownership = settings, ledger, settled, ownership
+        self._follower = TopicFollower(watch, watch.topics)
+        self._lost_orders = LostOrders(settings, ledger, orders, watch)
         self.delayed: int | None = None
         self._thread = WatchedThread("topic-chores", self._run, failed)
         self.start = self._thread.start
@@ -52,12 +59,23 @@ class TopicChores:
         self._thread.stop(STOP_S)
 
     def _run(self) -> None:
-        adjust_topics(self._settings, lambda: len(self._ledger.members()), self._thread.stopping)
+        self._adjust_topics()
         while not self._thread.stopping.is_set():
+            if self._follower.take_replaced():
+                self._adjust_topics()
+            self._check_orders()
             if self._is_leader():
                 self._run_as_leader()
             self._ownership.update()  # only the leader changes the record
             self._thread.stopping.wait(POLL_S)
+
+    def _adjust_topics(self) -> None:
+        adjust_topics(self._settings, lambda: len(self._ledger.members()), self._thread.stopping)
+
+    def _check_orders(self) -> None:
+        """Unblock the order keys whose tasks were deleted. Every voter does this, as the leader may change."""
+        if self._ownership.is_confirmed.is_set() and self._settings.listen in self._ledger.members():
+            self._lost_orders.check()
 
     def _is_leader(self) -> bool:
         return self._ledger.leader() == self._settings.listen
@@ -68,8 +86,9 @@ class TopicChores:
             self._settings.kafka_access, delay_group(prefix), list(delay_topics(prefix)), self._ownership.kafka_client
         )
         try:
-            while self._is_leader() and not self._thread.stopping.is_set():
+            while self._is_leader() and not (self._thread.stopping.is_set() or self._follower.is_outdated):
                 self._ownership.update()
+                self._check_orders()
                 try:
                     self.delayed = sum(lag.read().values())
                     self._settled.sweep()  # deletes the old dead-letter records that are no longer needed

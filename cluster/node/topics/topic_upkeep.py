@@ -1,4 +1,4 @@
-"""Applies the topic settings and partition counts that a node needs, once after it starts.
+"""Applies the topic settings and partition counts that a node needs, when it starts or a topic was replaced.
 
 It keeps retrying while Kafka is down, because a topic that was created by other means may delete queued tasks until its
 settings are fixed. If Kafka rejects a setting without which tasks can be lost, the node does not run.

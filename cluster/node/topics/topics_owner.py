@@ -4,7 +4,7 @@ Each cluster has a random *identity*, which is stored in its *ledger*, the state
 The cluster writes that identity and the addresses of its nodes to a Kafka topic, the *owner topic*, as the *owner
 record*. Its running nodes also send a heartbeat through Kafka, which shows other clusters that the topics are in use.
 
-If a starting node finds another identity in the owner record, `engine/members/takeover.py` tells two cases apart:
+If a starting node finds another identity in the owner record, `node/topics/takeover.py` tells two cases apart:
 
 - Two clusters were given the same topic prefix. The node exits.
 - This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
@@ -21,17 +21,18 @@ import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
-from quorate.cluster.engine.members.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
-from quorate.cluster.engine.tables.task_order import OrderTable
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, SILENCE_S, Heartbeat
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
+from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
 from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
+from quorate.cluster.node.topics.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
-from quorate.cluster.values.log.topics import PARTITIONS, partitions_of, tasks_topic
+from quorate.cluster.values.log.topics import PARTITIONS, owner_topic, partitions_of, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
@@ -80,6 +81,7 @@ class TopicOwnership:
             identity on disk, so it gets this far without a quorum.
         on_caught_up: Called second, when the local ledger has caught up and the node may read tasks. Task IDs below
             its argument were issued by a ledger that was lost.
+        watch: Reports when the owner topic is replaced, and receives the problems with Kafka.
 
     Attributes:
         is_confirmed: Set last, after both callbacks have returned. The node may then issue new task IDs.
@@ -98,7 +100,11 @@ class TopicOwnership:
         on_owned: Callable[[], None],
         on_caught_up: Callable[[int], None],
         failed: Callable[[BaseException], None],
+        watch: TopicWatch | None = None,
     ) -> None:
+        watch = watch or TopicWatch(settings.kafka_access)
+        self._follower = TopicFollower(watch, [owner_topic(settings.prefix)])
+        self._is_record_lost = False  # whether the owner topic was replaced, and has not been seen with a record since
         self._settings, self._ledger, self._producer = settings, ledger, producer
         self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)  # reads the owner record
         self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, ledger, orders)
@@ -106,15 +112,15 @@ class TopicOwnership:
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
         self.is_confirmed = threading.Event()
-        self._may_need_takeover = False  # whether the owner record was missing or had another identity
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
         self.start, self.stop = self._thread.start, self._thread.stop
         self._requested_partitions = PARTITIONS  # the most that this node has requested for the task topic
         node = f"{host_if_loopback([settings.listen])} {settings.listen}"
-        self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed)
+        self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed, watch.problems)
         self.leave, self.kafka_client = self._heartbeat.stop, self._heartbeat.client
+        watch.on_replaced.append(lambda _topics: self.kafka_client.renew())
 
     def _run(self) -> None:
         if not self._retry_until_true(self._establish_ownership, RETRY_S):
@@ -143,12 +149,8 @@ class TopicOwnership:
 
         Call this before adding a voter. A cluster may take over automatically only if the old owner record lists all of
         its voters, so adding a voter too early would prevent the takeover.
-
-        If the cluster has an identity and has seen no conflicting or missing owner record, this returns immediately,
-        so that voters can be changed while Kafka is down.
         """
-        may_be_pending = not self._local_identity() or self._may_need_takeover
-        if may_be_pending and not self.is_confirmed.wait(timeout_s):
+        if not self.is_confirmed.wait(timeout_s):
             raise Unavailable("this cluster does not own its Kafka topics yet: try again when the node is ready")
 
     def _retry_until_true(self, step: Callable[[], bool], every_s: float) -> bool:
@@ -176,9 +178,7 @@ class TopicOwnership:
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._owner_topic.topic, error)
             self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
             return True
-        identity = self._local_identity()
-        self._may_need_takeover = owner is None or owner.cluster != identity
-        identity = identity or self._agreed_identity()
+        identity = self._local_identity() or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
             self._write_owner(identity, self._settings.name, _now_ms(), None)
@@ -273,8 +273,10 @@ class TopicOwnership:
             self._requested_partitions = wanted
 
     def _record_nodes(self) -> None:
-        """On the leader, rewrite the owner record if its nodes are outdated. Raises `ForeignTopics`."""
+        """On the leader, rewrite the owner record if it is lost or its nodes are outdated. Raises `ForeignTopics`."""
         nodes = self._ledger.nodes()
+        if self._follower.take_replaced():
+            self._is_record_lost, self._recorded_nodes = True, []
         if self._ledger.leader() != self._settings.listen:
             self._recorded_nodes = []
         elif nodes != self._recorded_nodes:
@@ -282,7 +284,10 @@ class TopicOwnership:
             owner = self._owner_topic.read(create=False)
             if owner is not None and owner.cluster != identity:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
-            if owner is None or (list(owner.nodes), owner.host) == (nodes, host_if_loopback(self._ledger.members())):
+            self._is_record_lost &= owner is None
+            if self._is_record_lost:
+                self._write_owner(identity, self._settings.name, _now_ms(), None, self.loss)
+            elif owner is None or (list(owner.nodes), owner.host) == (nodes, host_if_loopback(self._ledger.members())):
                 # There is no record, or it already lists these nodes and this host.
                 self._recorded_nodes = nodes
                 self._heartbeat.offset = 0 if owner is None else owner.offset + 1

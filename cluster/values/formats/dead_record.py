@@ -18,6 +18,9 @@ import msgpack
 REASON_CHARACTERS_MAX = 20_000
 ATTEMPTS_MAX = 100  # only the newest are kept, so that a record stays below Kafka's message size limit
 WHO_CHARACTERS_MAX = 200
+# Tasks with an order key all go to this partition, so that they are read in the order in which they died. Unlike a
+# hash of the order key, it stays the same when partitions are added.
+ORDERED_PARTITION = 0
 
 
 class Attempt(NamedTuple):

@@ -41,6 +41,7 @@ HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
 
 # The names of the options.
 RETRY_OF = "retry_of"  # the key of the dead task that this task retries
+EARLIER_RETRY_OF = "earlier_retry_of"  # if that task was itself a retry, the keys before it, newest first
 CLAIMED = "claimed"  # the task may have started elsewhere, so a node must get exclusive rights to run it
 EXPIRES = "expires_ms"  # the wall-clock time from which no run may start
 GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differs from the handler's
@@ -106,6 +107,15 @@ def tenant_of(options: Mapping[str, Any]) -> str:
     """Return the digest of the tenant ID, or "" if there is no tenant."""
     found = options.get(TENANT, "")
     return found if type(found) is str else ""
+
+
+def retried_keys_of(options: Mapping[str, Any]) -> tuple[int, ...]:
+    """Return the keys of the dead tasks that operators have retried in turn to create this task, newest first."""
+    if RETRY_OF not in options:
+        return ()
+    earlier = options.get(EARLIER_RETRY_OF)
+    keys = (options[RETRY_OF], *(earlier if type(earlier) is list else ()))
+    return tuple(key for key in keys if type(key) is int and 0 < key <= KEY_MAX)
 
 
 def expiry_of(options: Mapping[str, Any]) -> int:

@@ -13,6 +13,8 @@ The *legacy topics*, which earlier versions used, are in `legacy_topics.py`.
 
 from __future__ import annotations
 
+import re
+
 from quorate.cluster.values.log.delay_tiers import TIERS_S
 
 LANES = ("cpu-short", "cpu-long", "io-short", "io-long")  # a lane is a class of tasks with similar cost
@@ -122,6 +124,15 @@ def all_groups(prefix: str) -> list[str]:
     The group that is named after the owner topic holds the nodes' heartbeats, in the metadata of its offset.
     """
     return [tasks_topic(prefix), delay_group(prefix), owner_topic(prefix)]
+
+
+def reading_group(topic: str) -> str:
+    """Return the group for a consumer that reads this topic, legacy or not, and commits nothing.
+
+    The client library looks up the coordinator of its group in any case, so the nodes' ACLs must cover the group.
+    """
+    suffix = rf"\.(delay\.(near|[0-9]+s)|({'|'.join(LANES)})\.\w+|\w+)$"
+    return tasks_topic(re.sub(suffix, "", topic))
 
 
 def lane_of(declared: str | None, *, is_async: bool) -> str:

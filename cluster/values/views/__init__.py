@@ -19,7 +19,15 @@ from quorate.cluster.values.views.handlers import (
 )
 from quorate.cluster.values.views.history import ExplainView, HistoryPage, RunView, TaskFilter, WhyView
 from quorate.cluster.values.views.lanes import BacklogView, ChangeView, LabelView, LanesView, LimitsView, RunningView
-from quorate.cluster.values.views.nodes import DrainState, LaneView, MachineView, MemberView, NodeView, PeerView
+from quorate.cluster.values.views.nodes import (
+    DrainState,
+    LaneView,
+    MachineView,
+    MemberView,
+    NodeView,
+    PeerView,
+    ProblemView,
+)
 from quorate.cluster.values.views.queues import QueuesView, QueueView, RunNowView, UnfinishedPage, UnfinishedView
 
 __all__ = [
@@ -49,6 +57,7 @@ __all__ = [
     "OvertakenView",
     "PeerView",
     "PeriodView",
+    "ProblemView",
     "QueueView",
     "QueuesView",
     "ReasonView",

@@ -26,6 +26,7 @@ class LaneView:
         median_wait_s: The median time that tasks waited before starting.
         waiting: Tasks in this node's partitions that have not started.
         waits_since_ms: Since when the oldest of them has been waiting, in milliseconds since the Unix epoch, or 0.
+        started: Tasks sent to workers since the node started.
     """
 
     lane: str
@@ -38,6 +39,7 @@ class LaneView:
     median_wait_s: float = 0.0
     waiting: int = 0
     waits_since_ms: int = 0
+    started: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +59,25 @@ class PeerView:
     api: str
     connected: bool
     round_trip_ms: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProblemView:
+    """A lasting problem that a node has with Kafka or with its disk.
+
+    Attributes:
+        about: "Kafka" or "disk".
+        action: The operation that fails: "connect", "find", "read", "write", "commit", "delete" or "transfer".
+        reason: A short code, such as the name of Kafka's error.
+        sentence: The explanation and the remedy.
+        is_wrong: Whether the problem can hold up tasks. Otherwise it is a warning.
+    """
+
+    about: str
+    action: str
+    reason: str
+    sentence: str
+    is_wrong: bool
 
 
 class DrainState(enum.StrEnum):
@@ -103,6 +124,7 @@ class NodeView:
         ledger_lost_ms: When a lost ledger was replaced, in milliseconds since the Unix epoch, if that happened within
             the last week. Otherwise 0.
         upgrade_waits_for: The peer addresses of the old or absent nodes that keep a rolling upgrade from finishing.
+        problems: Its lasting problems with Kafka or its disk. Empty if it runs a version before 0.4.
     """
 
     name: str
@@ -129,6 +151,7 @@ class NodeView:
     why_not_ready: str = ""
     ledger_lost_ms: int = 0
     upgrade_waits_for: tuple[str, ...] = ()
+    problems: tuple[ProblemView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

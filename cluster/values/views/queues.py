@@ -21,6 +21,7 @@ class QueueView:
         reason: Why the waiting tasks do not start: `"paused"`, `"no-worker"`, `"concurrency-limit"`, `"rate-limit"`,
             `"tenant-limit"`, `"order-key"` or `"busy"`. Empty if nothing holds them back.
         detail: The reason as a sentence for people. Its wording may change.
+        work_s: The estimated total run time of the running tasks, and of the waiting tasks unless they are paused.
     """
 
     handler: str
@@ -30,6 +31,7 @@ class QueueView:
     since_ms: int = 0
     reason: str = ""
     detail: str = ""
+    work_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -51,7 +51,7 @@ def _paths() -> Json:
         "requestBody": {"required": True, **_content("NewTask", "The task.")},
         "responses": {
             "200": _content("Submitted", "A task with this idempotency key already exists."),
-            "201": _content("Submitted", "The task is stored."),
+            "201": _content("Submitted", "The task is stored. `Location` refers to its status."),
             **_errors(*SUBMIT_ERRORS),
         },
     }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -33,12 +34,19 @@ def _key(value: object) -> int:
 
 def _unique(in_body: str, in_headers: Sequence[str]) -> str:
     """Return the idempotency key on which the field `unique` and the headers agree, or "" if there is none."""
+    in_headers = [value if value == in_body else _unquoted(value) for value in in_headers]
     if not all(value and value.isascii() for value in in_headers):
         raise Refused("Idempotency-Key must be ASCII and not empty: send other text in the field unique")
     values = {in_body, *in_headers} - {""}
     if len(values) > 1:
         raise Refused("the request has different idempotency keys: send one Idempotency-Key header or the field unique")
     return values.pop() if values else ""
+
+
+def _unquoted(header: str) -> str:
+    """Return the text of a quoted string (RFC 8941), which the header's specification asks for, or else `header`."""
+    quoted = re.fullmatch(r'"((?:[^"\\]|\\["\\])*)"', header)
+    return re.sub(r"\\(.)", r"\1", quoted[1]) if quoted else header
 
 
 def parse_wait_s(text: str) -> float:

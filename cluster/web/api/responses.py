@@ -65,7 +65,10 @@ def error_response(code: str, message: str, **details: Any) -> Response:
 def submit_response(answer: Submitted) -> Response:
     """Return the key of a stored task, or the reason why it was not stored."""
     if answer.error is None:  # `was_bound` means that the idempotency key already had a task
-        return json_response({"key": str(answer.key), "is_new": not answer.was_bound}, 200 if answer.was_bound else 201)
+        body = {"key": str(answer.key), "is_new": not answer.was_bound}
+        response = json_response(body, 200 if answer.was_bound else 201)
+        response.headers["Location"] = f"tasks/{answer.key}"  # relative, so that it also works behind a proxy
+        return response
     details = {"key": str(answer.key)} if answer.key else {}  # an attempt that timed out may have stored the task
     if answer.code == "resource-exhausted":
         return error_response(answer.code, answer.error, retry_after_s=answer.retry_after_s, **details)

@@ -17,7 +17,7 @@ the whole invocation, such as its CPU time.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any
 
@@ -61,7 +61,8 @@ class BatchRun:
 
     def begin(self, is_interrupted: Callable[[], bool]) -> list[Call]:
         """Report the tasks that must not start, enter the others in the slot table, and return their `Call` objects."""
-        services, table, calls = self._services, self._services.slot_table, list[Call]()
+        services, calls = self._services, list[Call]()
+        self._enter(self._tasks)  # if decoding the arguments exhausts the memory, no single task is to blame
 
         def is_cancelled(number: int) -> bool:
             return number in self._cancelled or is_interrupted()
@@ -79,13 +80,17 @@ class BatchRun:
             calls.append(item)
         if len(calls) < len(self._tasks):
             services.results.flush_and_wait()
-        now_s = time.monotonic()
-        # The caller has already set the start time of row 0. Clear it, in case no task was admitted.
-        table.starts[0] = 0.0
-        for row, number in enumerate(self.members):
+            self._enter(self.members)
+        return calls
+
+    def _enter(self, numbers: Collection[int]) -> None:
+        """Make these the only tasks in the slot table."""
+        table, now_s = self._services.slot_table, time.monotonic()
+        for row, number in enumerate(numbers):
             table.last_started = table.numbers[row] = number
             table.starts[row] = now_s
-        return calls
+        for row in range(len(numbers), len(self._tasks)):
+            table.starts[row], table.numbers[row] = 0.0, 0
 
     def end(self) -> float:
         """Clear the tasks' rows in the slot table, and return the time that the tasks spent in `Context.io` blocks."""

@@ -91,6 +91,8 @@ class CoroutineTask:
             self._value = await self._start_handler()
         except BaseException as error:
             self._error = error
+            if self.interrupted is not None:
+                services.programs.kill(self.fields)
         # Clear the task's start time and lease, so that a later crash of the process is not attributed to this task.
         services.slot_table.starts[self.row] = 0.0
         services.leases.leave(self.row)

@@ -6,7 +6,7 @@ the *slot table*, the shared memory from which the node sees what is running, ev
 
 A background thread, the *side thread*, passes the node's commands into the loop and watches it. If the loop is blocked
 for five seconds, that thread dumps all stacks to the process's original stderr. The process's heartbeat then names the
-blocking task, so that the node kills the process.
+blocking task, so that the node sends no more tasks to this process, and eventually kills it.
 
 A coroutine that does not stop within five seconds of an *interrupt* (a timeout or cancellation) is *abandoned*: its
 outcome is reported and its slot is freed, although it still runs. If it ends later, the worker reports it to the node
@@ -19,12 +19,11 @@ import asyncio
 import contextlib
 import faulthandler
 import heapq
-import os
 import sys
 import time
 from typing import Any
 
-from quorate.executor.errors import TaskCancelled, TimeLimitExceeded
+from quorate.executor.errors import HandlerLoadError, TaskCancelled, TimeLimitExceeded
 from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader
 from quorate.executor.ipc.slot_table import SLOTS_MAX
 from quorate.executor.worker_process.calls import Interrupt
@@ -36,7 +35,7 @@ from quorate.executor.worker_process.services import WorkerServices
 
 TICK_S = 0.5
 STUCK_S = 5.0
-NO_TASK_EXIT_CODE = 71  # the loop is blocked, but not by a running task
+UNKNOWN_TASK = -1  # the loop is blocked by a callback, or by an asyncio task that a handler has created
 
 
 class LoopForm:
@@ -71,6 +70,15 @@ class LoopForm:
     @property
     def abandoned(self) -> int:
         return len(self._abandoned)
+
+    def check_loop(self) -> None:
+        """Raise `HandlerLoadError` if the imports or start hooks have made it impossible to run the loop."""
+        with contextlib.suppress(RuntimeError):  # the usual case: no loop is running
+            asyncio.get_running_loop()
+            raise HandlerLoadError(
+                "async handlers cannot run, because a start hook or an import has left an event loop running, as "
+                "sync_playwright().start() does: start that library in the handlers that use it"
+            )
 
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
@@ -113,13 +121,11 @@ class LoopForm:
         if not self.blocking_task:
             current = asyncio.current_task(self._loop)
             running = self._running.items()
-            self.blocking_task = next((number for number, task in running if task.asyncio_task is current), 0)
-            print(
-                f"the event loop has been blocked for {STUCK_S:g} s by task {self.blocking_task}", file=sys.__stderr__
-            )
+            culprits = (number for number, task in tuple(running) if task.asyncio_task is current)
+            self.blocking_task = next(culprits, UNKNOWN_TASK)
+            by_task = "" if self.blocking_task == UNKNOWN_TASK else f" by task {self.blocking_task}"
+            print(f"the event loop has been blocked for {STUCK_S:g} s{by_task}", file=sys.__stderr__)
             faulthandler.dump_traceback(file=sys.__stderr__ or 2)
-            if not self.blocking_task:
-                os._exit(NO_TASK_EXIT_CODE)
 
     # In the loop.
 
@@ -201,5 +207,6 @@ class LoopForm:
         assert task.interrupted is not None
         self._abandoned[task.number] = task
         self._table.numbers[task.row] = 0
+        self._services.programs.kill(task.fields)
         self._results.abandon(task.number, task.fields, task.call, task.interrupted, "coroutine", task.capture.take())
         self._flush_soon()

@@ -164,7 +164,7 @@ class ProcessForm:
                     continue
                 self._last_started = interrupt.running = number
             capture.task = task
-            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _ = task  # the fields of `Task`
+            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _, _ = task  # the fields of `Task`
             slot_numbers[0] = number
             slot_starts[0] = now_s  # from here on, a crash is attributed to this task
             try:
@@ -221,7 +221,7 @@ class ProcessForm:
         if is_measured:
             self._meter.begin()
         try:
-            interrupt.set_timeout(call.timeout_s, call.interrupt_foreign)
+            interrupt.set_timeout(call.timeout_s, call.interrupt_foreign, call.time_limit.error)
             if call.is_async:
                 return self.wait_for(self._interruptible(function(*args, **kwargs)))
             return function(*args, **kwargs)
@@ -276,6 +276,8 @@ class ProcessForm:
                 outcome = error
             sample, output = self._meter.end(io_s=batch.end()), self._capture.take()
             if isinstance(outcome, BaseException):
+                if interrupt.interrupted == number:
+                    self._services.programs.kill(self._capture.task)
                 is_interrupted = isinstance(outcome, INTERRUPTED) and interrupt.interrupted == number
                 batch.raised(outcome, interrupt.why if is_interrupted else None, sample, output)
             else:
@@ -299,6 +301,8 @@ class ProcessForm:
 
     def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
         """Buffer a task's failure, with the reason for the interrupt if an interrupt caused `error`."""
+        if self._interrupt.interrupted == number:
+            self._services.programs.kill(task)
         is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
         why_interrupted = self._interrupt.why if is_interrupted else None
         sample, self._sample = self._sample, None

@@ -145,6 +145,8 @@ class TaskThread:
             if error is None and not has_returned:  # otherwise the handler's own outcome counts
                 error = interrupt
             self._block_interrupts()
+        if error is not None and self.interrupted is not None:
+            self._services.programs.kill(task)
         if self.is_abandoned:
             return
         results, output = self._services.results, self.capture.take()

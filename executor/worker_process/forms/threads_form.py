@@ -150,7 +150,7 @@ class ThreadsForm:
             if self._is_checking_timeouts:
                 for thread in tuple(self._threads):
                     if thread.is_interruptible and thread.interrupted is None and now_s >= thread.deadline_s:
-                        thread.interrupt(TimeLimitExceeded, now_s)
+                        thread.interrupt(thread.call.time_limit.error if thread.call else TimeLimitExceeded, now_s)
                     elif (
                         thread.is_interruptible
                         and thread.interrupted is not None
@@ -171,6 +171,7 @@ class ThreadsForm:
         thread.is_abandoned = True
         self.abandoned += 1
         self._table.numbers[thread.row] = 0
+        self._services.programs.kill(thread.task)  # a thread that waits for a program cannot receive its interrupt
         self._results.abandon(
             thread.number, thread.task, thread.call, thread.interrupted, "thread", thread.capture.take()
         )

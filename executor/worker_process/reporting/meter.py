@@ -84,18 +84,11 @@ class TimingSampler:
             self.runs_until_sample = FREQUENT_RUN_STRIDE if is_frequent else VERY_SHORT_RUN_STRIDE
 
 
-def rss_bytes() -> int:
-    """Return this process's resident memory without shared and file-backed pages, such as a mapped model."""
-    with open("/proc/self/statm", "rb") as statm:
-        _, resident, shared, *_ = map(int, statm.read().split())
-    return (resident - shared) * _PAGE_BYTES
-
-
 class Meter:
     """Measures runs on one thread. Call `begin` before each run, and `end` after it.
 
-    `is_alone` means that the process never runs more than one task at a time. Memory growth is measured only in that
-    case, because memory is counted per process.
+    `is_alone` means that the process never runs more than one task at a time. Memory growth and the CPU time of
+    the programs that a run has waited for are measured only in that case, because both are counted per process.
     """
 
     def __init__(self, *, is_alone: bool) -> None:
@@ -105,10 +98,13 @@ class Meter:
         self._start = Clocks(0.0, 0.0, 0.0)
         self._start_resident_bytes = 0
         self._start_switches = 0
+        self._start_programs_cpu_s = 0.0
 
     def begin(self) -> None:
         self._start_resident_bytes = self._resident_bytes()
-        if not self._is_alone:
+        if self._is_alone:
+            self._start_programs_cpu_s = _programs_cpu_s()
+        else:
             self._start_switches = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
         self._start = self._clocks.begin()
 
@@ -124,6 +120,8 @@ class Meter:
             exact: Whether this run happened to overlap with no other task, so that nothing needs to be subtracted.
         """
         wall_s, cpu_s, run_queue_s = self._clocks.since(self._start)
+        if self._is_alone:
+            cpu_s += _programs_cpu_s() - self._start_programs_cpu_s
         blocked_s = wall_s - cpu_s - run_queue_s
         if probe_s > 0.0 and not exact:
             # Each voluntary context switch is one wakeup, after which the thread had to regain the GIL.
@@ -148,3 +146,11 @@ class Meter:
     def _resident_bytes(self) -> int:
         """Return resident memory, with the shared pages that `rss_bytes` omits, or 0 if memory is not measured."""
         return int(os.pread(self._statm, 80, 0).split()[1]) * _PAGE_BYTES if self._statm >= 0 else 0
+
+
+def _programs_cpu_s() -> float:
+    """Return the CPU time of this process's children that have ended, with that of their own children."""
+    if sys.platform == "win32":
+        return 0.0
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime

@@ -18,6 +18,7 @@ from typing import Any, TextIO
 from quorate.executor.text.log_lines import LoggedTask
 from quorate.executor.worker_process.reporting.task_lines import TaskLines
 
+UNFINISHED_MAX = 32  # captures per report, which bounds its size
 OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
 
 
@@ -25,12 +26,13 @@ class Capture:
     """The tail of one task's output. Any thread can write to it.
 
     `task` holds the fields of the running `Task`, in their order, and is used to label log lines. `lines` writes to the
-    node's log. If it is `None`, the output is only stored.
+    node's log. If it is `None`, the output is only stored. The capture is a key of `changed` while it has new text.
     """
 
-    __slots__ = ("_lines", "_lock", "_partial_line", "task", "text")
+    __slots__ = ("_changed", "_lines", "_lock", "_partial_line", "task", "text")
 
-    def __init__(self, lines: TaskLines | None = None) -> None:
+    def __init__(self, lines: TaskLines | None = None, changed: dict[Capture, None] | None = None) -> None:
+        self._changed = {} if changed is None else changed
         self.text = ""
         self.task: Sequence[Any] = ()
         self._lines, self._partial_line = lines, ""
@@ -40,6 +42,7 @@ class Capture:
         """Append text to the task's stored output."""
         with self._lock:
             self.text = (self.text + text[-OUTPUT_BYTES_MAX:])[-OUTPUT_BYTES_MAX:]
+            self._changed[self] = None
 
     def print(self, text: str) -> None:
         """Append text to the stored output, and write each completed line to the node's log."""
@@ -69,8 +72,12 @@ class Capture:
             self.print("\n")
         with self._lock:
             text, self.text = self.text, ""
-        encoded = text.encode("utf-8", "replace")
-        return encoded[-OUTPUT_BYTES_MAX:].decode("utf-8", "ignore")
+            self._changed.pop(self, None)
+        return _tail(text)
+
+
+def _tail(text: str) -> str:
+    return text.encode("utf-8", "replace")[-OUTPUT_BYTES_MAX:].decode("utf-8", "ignore")
 
 
 class Output:
@@ -85,11 +92,22 @@ class Output:
         self.lines = lines
         self.is_removed = False  # whether `remove` has restored the real streams
         self._current: ContextVar[Capture | None] = ContextVar("quorate_task_output", default=None)
+        self._changed: dict[Capture, None] = {}  # an ordered set, so that all captures get their turn in a report
         self._real: tuple[TextIO, TextIO] | None = None
 
     def capture(self) -> Capture:
         """Create a capture. It receives output once it is passed to `enter` or assigned to `process_capture`."""
-        return Capture(self.lines)
+        return Capture(self.lines, self._changed)
+
+    def unfinished(self) -> list[tuple[int, str]]:
+        """Return the `seq` and the output so far of tasks that have written something since the last call."""
+        found = []
+        for capture in list(self._changed)[:UNFINISHED_MAX]:
+            self._changed.pop(capture, None)
+            task, text = capture.task, capture.text
+            if task and text and task is capture.task:  # otherwise, the task has ended in the meantime
+                found.append((task[0], _tail(text)))
+        return found
 
     def enter(self, capture: Capture | None) -> None:
         """Direct the output of the current thread or coroutine to `capture`."""
@@ -152,6 +170,9 @@ class OutputStream(io.TextIOBase):
 
     def fileno(self) -> int:
         return self._descriptor()
+
+    def reconfigure(self, **settings: object) -> None:
+        """Accept the call that many scripts make. Captured output is always unbuffered UTF-8."""
 
     def write(self, text: str) -> int:
         if not isinstance(text, str):

@@ -10,11 +10,13 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.chaos.load.bank import OPENING_CENTS, read_bank, sqlite_address
+from tests import cpu_shares
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.chaos, pytest.mark.timeout(600)]
 
+WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
 SEED = 35045  # isolates the leader during a membership change, then kills a quorum
 OWN = '''
 from quorate import handler
@@ -34,7 +36,16 @@ def halve(number):
 def run_chaos(folder: Path, *options: str) -> subprocess.CompletedProcess[str]:
     chaos = [str(Path(sys.executable).with_name("quorate")), "chaos", "--minutes", "0.18", "--seed", str(SEED)]
     command = [*chaos, "--json", *options]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=200, check=False)
+    with (
+        cpu_shares.weighted(3),
+        subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run,
+    ):
+        try:
+            stdout, stderr = run.communicate(timeout=WITHIN_S)
+        except subprocess.TimeoutExpired:
+            run.terminate()  # a kill would leave its cluster running beside all later tests
+            stdout, stderr = run.communicate()
+    return subprocess.CompletedProcess(command, run.returncode, stdout, stderr)
 
 
 def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None, tmp_path: Path) -> None:
@@ -47,18 +58,19 @@ def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None
     own = ["--handlers", "own_tasks", "--config", "node.toml", "--witness", "halved", "--keep", str(kept)]
     ended = run_chaos(tmp_path, *own)
 
-    # Then all invariants hold, and the dead tasks are those of the user's handler
+    # Then all invariants hold, and the dead tasks are those that fail on purpose
     assert ended.returncode == 0, ended.stdout + ended.stderr
     report = json.loads(ended.stdout)
     assert (report["kept"], report["broken"], sum(report["faults"].values())) == (True, {}, 2)
     assert report["maintenance"] == {"a member is removed and added again": 1}
     assert report["offset_samples"] > 0
     assert report["released_backlog"] > 2000
-    assert report["submits"]["special"] > 0
+    assert report["submits"].keys() >= {"special", "batched", "remote", "retried"}
+    assert report["dead_retries"] > 0
     assert "because the test uses its own cluster: log" in ended.stderr
     submits = [json.loads(line) for line in (kept / "submits.jsonl").read_text().splitlines()]
     odd = sum(one["work"] == "yours" and one["number"] % 2 for one in submits)
-    assert 0 < odd <= report["tasks"]["dead"] <= odd + report["submits"]["at-most-once"]
+    assert 0 < odd <= report["tasks"]["dead"] <= odd + report["submits"]["at-most-once"] + report["submits"]["retried"]
     assert {path.name for path in kept.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
 
 

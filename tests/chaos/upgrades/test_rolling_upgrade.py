@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 from zoneinfo import ZoneInfo
@@ -26,11 +27,6 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 WITHIN_S = 60.0
 SUBMIT_EVERY_S = 0.02
 HANDLERS = ("at_least_once", "exactly_once", "at_most_once")
-
-
-@pytest.fixture(params=["0.1", "0.2"])
-def release(request: pytest.FixtureRequest) -> str:
-    return request.param
 
 
 @pytest.fixture
@@ -62,6 +58,59 @@ def waits_for(client: Client) -> set[str]:
     return {peer for view in client.nodes() for peer in view.upgrade_waits_for}
 
 
+@contextmanager
+def steady_submits(client: Client, effects: Path) -> Iterator[list[int]]:
+    """Submit tasks of all guarantees during the block, some of them delayed, and yield the growing list of keys."""
+    keys: list[int] = []
+    failures: list[str] = []
+    is_over = threading.Event()
+
+    def submit() -> None:
+        while not is_over.wait(SUBMIT_EVERY_S):
+            delay_s = 3.0 if len(keys) % 10 == 0 else 0.0
+            try:
+                keys.append(client.options(delay_s=delay_s).submit(HANDLERS[len(keys) % 3], str(effects)).key)
+            except Exception as error:
+                failures.append(repr(error))
+
+    load = threading.Thread(target=submit)
+    load.start()
+    try:
+        yield keys
+    finally:
+        is_over.set()
+        load.join()
+    assert failures == []
+
+
+def assert_each_runs_once(client: Client, keys: list[int], effects: Path) -> None:
+    client.wait(keys, WITHIN_S)
+    runs = {key: (effects / str(key)).read_text().split() for key in keys if (effects / str(key)).exists()}
+    assert runs.keys() == set(keys)
+    assert {key: lines for key, lines in runs.items() if len(lines) > 1} == {}
+
+
+@pytest.mark.parametrize("release", ["0.3"])
+def test_old_and_new_nodes_share_the_work_and_a_node_can_roll_back(
+    release: str, members: list[VersionedNode], tmp_path: Path
+) -> None:
+    effects = tmp_path / "effects"
+    effects.mkdir()
+    first, second, last = members
+    for member in members:
+        member.start(release)
+    with Client(",".join(member.api for member in members), timeout_s=WITHIN_S) as client:
+        await_ready(client, members)
+        with steady_submits(client, effects) as keys:
+            for member, version in [(first, "today"), (second, "today"), (last, "today"), (second, release)]:
+                member.stop()
+                member.start(version)
+                await_ready(client, members)
+                client.wait(keys[-3:], WITHIN_S)
+        assert_each_runs_once(client, keys, effects)
+
+
+@pytest.mark.parametrize("release", ["0.1", "0.2"])
 def test_node_by_node_with_a_rollback_before_the_switch(
     release: str, members: list[VersionedNode], kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
@@ -70,27 +119,13 @@ def test_node_by_node_with_a_rollback_before_the_switch(
     first, second, last = members
     for member in members:
         member.start(release)
-    keys: list[int] = []
-    failures: list[str] = []
-    is_over = threading.Event()
     with Client(",".join(member.api for member in members), timeout_s=WITHIN_S) as client:
         await_ready(client, members)
-
-        def submit() -> None:
-            while not is_over.wait(SUBMIT_EVERY_S):
-                delay_s = 3.0 if len(keys) % 10 == 0 else 0.0
-                try:
-                    task = client.options(delay_s=delay_s).submit(HANDLERS[len(keys) % 3], str(effects))
-                    keys.append(task.key)
-                except Exception as error:
-                    failures.append(repr(error))
 
         def has_records(topic: str) -> bool:
             return has_had_records(kafka, [topic], timeout_s=WITHIN_S)
 
-        load = threading.Thread(target=submit)
-        load.start()
-        try:
+        with steady_submits(client, effects) as keys:
             for member, version in [(first, "today"), (second, "today"), (second, release), (second, "today")]:
                 member.stop()
                 member.start(version)
@@ -112,15 +147,7 @@ def test_node_by_node_with_a_rollback_before_the_switch(
             eventually(lambda: waits_for(client) == set(), members)  # each node applies the switch separately
             client.resume("handler:exactly_once")
             eventually(lambda: has_records(tasks_topic(topic_prefix)), members)
-        finally:
-            is_over.set()
-            load.join()
-        keys += backlog
-        client.wait(keys, WITHIN_S)
-    assert failures == []
-    runs = {key: (effects / str(key)).read_text().split() for key in keys if (effects / str(key)).exists()}
-    assert runs.keys() == set(keys)
-    assert {key: lines for key, lines in runs.items() if len(lines) > 1} == {}
+        assert_each_runs_once(client, [*keys, *backlog], effects)
 
     listen, api = free_addresses(2)
     options = ["--join", "--peers", first.listen, "--kafka", kafka, "--prefix", topic_prefix]

@@ -21,6 +21,7 @@ from types import MappingProxyType
 import pytest
 
 from bench.harness.compilers import CompilerMissing, compiled_java
+from quorate.cluster.local.file_lock import exclusive_lock
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor.languages.java import API_JAR
 from quorate.executor.rpc import Access
@@ -151,10 +152,12 @@ def java_worker() -> Command:
         project / "target/.built",
     )  # Maven may end between its jar and their libraries
     sources = [API_JAR, project / "pom.xml", ROOT / "executor/rpc/workers.proto", *project.glob("src/**/*.java")]
-    if not built.exists() or built.stat().st_mtime < max(source.stat().st_mtime for source in sources):
-        _build("mvn", "-q", "-B", "install:install-file", f"-Dfile={API_JAR}", *API, folder=project)
-        _build("mvn", "-q", "-B", "package", folder=project)
-        built.touch()
+    built.parent.mkdir(exist_ok=True)
+    with exclusive_lock(built.with_name(".lock"), 2 * BUILD_S):  # all pytest processes build in this folder
+        if not built.exists() or built.stat().st_mtime < max(source.stat().st_mtime for source in sources):
+            _build("mvn", "-q", "-B", "install:install-file", f"-Dfile={API_JAR}", *API, folder=project)
+            _build("mvn", "-q", "-B", "package", folder=project)
+            built.touch()
     return "java", "-XX:TieredStopAtLevel=1", "-jar", program, "NODE", handlers
 
 

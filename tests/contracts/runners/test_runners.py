@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
@@ -15,7 +16,7 @@ from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.parts import CASES, RUNNERS
 from tests.contracts.runners.runner import Runner
 
-# The first case of a remote runner builds its worker, on a fresh machine with everything still to be fetched.
+# Unless `tests.prepare` has run, the first case of a remote runner builds its worker.
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
 PLAYED = [
@@ -26,6 +27,7 @@ PLAYED = [
 ]
 QUICK = [each for each in PLAYED if not each.values[1].is_slow]  # type: ignore[union-attr]
 SLOW = [each for each in PLAYED if each.values[1].is_slow]  # type: ignore[union-attr]
+STARTING = threading.Lock()  # nine runners that start together would each take nine times as long
 Verdicts = Mapping[str, BaseException | None]
 
 
@@ -39,7 +41,8 @@ def harness_of(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[R
             if runner.name not in started:
                 stack.close()
                 started.clear()
-                started[runner.name] = stack.enter_context(runner.start(tmp_path_factory.mktemp("runner")))
+                with STARTING:
+                    started[runner.name] = stack.enter_context(runner.start(tmp_path_factory.mktemp("runner")))
             return started[runner.name]
 
         yield get
@@ -67,7 +70,10 @@ def verdicts(
 
 
 def _play(runner: Runner, cases: Sequence[Case], folder: Path) -> Verdicts:
-    with runner.start(folder) as harness, ThreadPoolExecutor(len(cases)) as pool:
+    with ExitStack() as stack:
+        with STARTING:
+            harness = stack.enter_context(runner.start(folder))
+        pool = stack.enter_context(ThreadPoolExecutor(len(cases)))
         played = {case.name: pool.submit(case.proof, harness, _folder(folder, case)) for case in cases}
         return {name: future.exception() for name, future in played.items()}
 

@@ -16,6 +16,8 @@ from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.peers.grpc_calls import Calls
 from bench.peers.python_peers import noop_tasks_per_s
 from bench.plots import flood_charts
+from bench.workloads.__main__ import in_pools, on_node
+from bench.workloads.catalog import WORKLOADS
 
 pytestmark = pytest.mark.integration
 
@@ -103,6 +105,7 @@ def test_flood_benchmark_records_samples_and_draws_a_chart(
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_probes_start_beside_the_backlog_in_every_fairness_case(kafka: str, tmp_path: Path) -> None:
     plan, values = fairness.Plan(runs=1, tasks=20_000, seconds=0.3, settle_s=0.1), latency.Values(list)
     fairness.measure(kafka, tmp_path, plan, fairness.CASES, values)
@@ -126,3 +129,12 @@ def test_huey_benchmark_runs_in_its_own_environment() -> None:
     rate = noop_tasks_per_s("huey", quick=True)
     assert isinstance(rate, float), rate
     assert rate > 100
+
+
+@pytest.mark.slow
+def test_a_real_workload_runs_on_a_node_and_in_a_plain_pool(kafka: str, tmp_path: Path) -> None:
+    workload = WORKLOADS["queueing_service"]
+    [pool] = in_pools([(workload, 20)], 3.0, tmp_path)
+    [node], _ = on_node([workload], 3.0, kafka, tmp_path)
+    assert pool.per_s > 0
+    assert node.per_s > 0

@@ -259,6 +259,15 @@ def retries_after_limit(self):
     return self.request.retries
 
 
+@app.task(bind=True, soft_time_limit=0.2)
+def retries_after_any_error(self, slow_runs):
+    try:
+        time.sleep(60 if self.request.retries < slow_runs else 0)
+    except Exception as error:
+        raise self.retry(exc=error, countdown=0, max_retries=1)
+    return self.request.retries
+
+
 @app.task(bind=True)
 def family(self, depth, eta=None):
     child = family.apply_async((depth - 1,), eta=eta).id if depth else None
@@ -588,6 +597,13 @@ def get_raises_the_soft_time_limit(tasks: Any, folder: str) -> object:
 @expect(("SUCCESS", 1))
 def a_task_retries_after_its_soft_time_limit(tasks: Any, folder: str) -> object:
     return ended(tasks.retries_after_limit.delay())
+
+
+@expect((("SUCCESS", 1), "FAILURE", True))
+def except_exception_catches_the_soft_time_limit(tasks: Any, folder: str) -> object:
+    always_slow = tasks.retries_after_any_error.delay(2)
+    is_time_limit = isinstance(get(always_slow, propagate=False), tasks.SoftTimeLimitExceeded)
+    return ended(tasks.retries_after_any_error.delay(1)), always_slow.state, is_time_limit
 
 
 PAST = "2020-01-31T09:30:00+01:00"

@@ -124,6 +124,26 @@ def test_inspect_lists_nodes_and_their_tasks(cluster: LocalCluster, tmp_path: Pa
     shop.app.control.revoke([later.id, *rare])
 
 
+def test_positional_arguments_of_revoke_and_inspect_are_those_of_celery(cluster: LocalCluster, tmp_path: Path) -> None:
+    control = shop.app.control
+    assert len(control.inspect(None, 1.0).ping() or {}) == len(control.ping()) > 0
+    assert control.inspect(None, "other@*").ping() is None  # the pattern, as version 0.3 took it
+    running = shop.once.delay(str(tmp_path))
+    until(lambda: (tmp_path / "runs").exists(), "it runs")
+    control.revoke(running.id, ["celery@a"])
+    running.revoke("a connection")
+    (tmp_path / "end").touch()
+    assert running.get(WITHIN_S) == 1
+
+
+@pytest.mark.parametrize("arguments", [(None, True), (True,)], ids=["Celery", "version 0.3"])
+def test_terminate_can_be_passed_by_position(cluster: LocalCluster, tmp_path: Path, arguments: tuple[Any, ...]) -> None:
+    running = shop.once.delay(str(tmp_path))
+    until(lambda: (tmp_path / "runs").exists(), "it runs")
+    shop.app.control.revoke(running.id, *arguments)
+    until(lambda: running.state == "REVOKED", "it is terminated")
+
+
 @pytest.mark.parametrize(("task", "state", "runs"), [(shop.once, "FAILURE", 1), (shop.late, "SUCCESS", 2)])
 def test_a_task_reruns_after_its_node_dies_only_with_acks_late(
     cluster: LocalCluster, tmp_path: Path, task: Any, state: str, runs: int

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import InitVar, dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -25,6 +26,27 @@ def noted(folder: str | Path) -> list[str]:
 @handler
 def contract_echo(*args: object, **kwargs: object) -> object:
     return [args, kwargs]
+
+
+@dataclass
+class Price:
+    """A worker cannot rebuild this class, because `factor` is not stored."""
+
+    cents: int
+    factor: InitVar[int]
+
+
+@dataclass
+class Doubled:
+    number: int
+
+    def __post_init__(self) -> None:
+        self.number *= 2
+
+
+@handler
+def contract_model(model: Doubled | Price) -> Doubled | Price:
+    return model
 
 
 @handler

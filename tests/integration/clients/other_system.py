@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import contextlib
+import io
 import os
 import select
 import selectors
@@ -105,6 +107,7 @@ def main(words: Sequence[str]) -> None:
     import quorate
     from quorate import AsyncClient, Client, Context, NodeSettings, TaskState, checks, handler, testing
     from quorate.celery import Celery
+    from quorate.cluster.cli import entry
     from quorate.cluster.cli.main import app
     from quorate.cluster.testing.memory_cluster import MemoryCluster
     from quorate.executor.handlers.registry import registered
@@ -149,6 +152,11 @@ def main(words: Sequence[str]) -> None:
         submit = CliRunner().invoke(app, ["submit", "add", "--args", "[2, 3]", "--api", address])
         assert submit.exit_code == 0, submit.output
     assert len(cluster.submitted) == 2
+
+    sys.argv = ["quorate", "--version"]
+    with contextlib.redirect_stdout(io.StringIO()) as version, contextlib.suppress(SystemExit):
+        entry.main()
+    assert version.getvalue().startswith("quorate ")
 
     nobody = NodeSettings(listen="", kafka="", data_dir=Path())
     for use in (quorate.Executor, lambda: quorate.Node(nobody)):

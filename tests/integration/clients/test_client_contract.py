@@ -8,6 +8,7 @@ import uuid
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -29,6 +30,7 @@ from quorate import (
     TaskState,
     WaitTimeout,
     WasCancelled,
+    convert,
     new_task,
 )
 from quorate.cluster.local.dev_broker import DevBroker
@@ -36,10 +38,10 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import RunView
 from quorate.testing import AsyncMemoryClient, MemoryClient
 from tests.integration.clients import contract_handlers
-from tests.integration.clients.contract_handlers import noted
+from tests.integration.clients.contract_handlers import Doubled, Price, noted
 from tests.secured_kafka import SecuredKafka, write_properties
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]  # the first test of a Kafka version downloads it
 
 WITHIN_S = 30.0
 
@@ -460,6 +462,23 @@ def test_a_task_is_explained_from_its_submit_to_its_end(world: World, client: Cl
     assert (delayed.handler, [why.code for why in delayed.whys]) == ("contract_double", ["delayed"])
     assert [why.code for why in client.explain(2**62).whys] == ["unknown"]
     client.cancel([late.key, far.key])
+
+
+def test_a_model_arrives_unchanged_or_is_refused(client: Client) -> None:
+    doubled, price = Doubled(3), Price(1, 2)
+    assert convert(client.submit("contract_model", doubled).result(WITHIN_S), Doubled) == doubled
+    with pytest.raises(Refused, match="Price would not arrive as it was sent"):
+        client.submit("contract_model", price)
+    assert client.submit("contract_echo", price).result(WITHIN_S) == [[{"cents": 1}], {}]
+
+
+def test_the_node_refuses_a_model_for_a_handler_that_the_client_has_not_imported(client: Client) -> None:
+    task = new_task("contract_unknown_here", [Price(1, 2)])
+    with pytest.raises(Refused, match="Price would not arrive as it was sent"):
+        client.submit_call(replace(task, handler="contract_model"))
+    assert client.submit_call(replace(task, handler="contract_echo")).result(WITHIN_S) == [[{"cents": 1}], {}]
+    with pytest.raises(Refused, match="Price would not arrive as it was sent"):
+        client.schedules.add("price", "contract_unknown_here", [Price(1, 2)], every_s=60)
 
 
 def test_schedules_can_be_added_listed_paused_run_and_removed(world: World, client: Client, tmp_path: Path) -> None:

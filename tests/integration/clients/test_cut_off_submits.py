@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
-from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.node.limits.operator_rules import NO_RULES
+from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.errors import Unavailable
 from quorate.consensus import KeyService

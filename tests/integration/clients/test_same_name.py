@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from quorate import Client
-from quorate.cluster.engine.members.call_check import module_mismatch_warning
-from quorate.cluster.engine.members.handler_directory import HandlerDirectory
-from quorate.cluster.engine.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.node.members.handler_directory import HandlerDirectory
+from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
+from quorate.cluster.node.submitting.call_check import module_mismatch_warning
 
 SOURCE = "from quorate import handler\n@handler\ndef same_name_send(): return __name__\n"
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
 from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.envelope import TENANT, Envelope, decode_envelope, tenant_of

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from quorate.cluster.engine.delay.key_index import CHUNK_RECORDS
 from quorate.cluster.kafka.access.kafka_retry import watermarks_of
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup, Due
+from quorate.cluster.node.delays.key_index import CHUNK_RECORDS
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import TIER_PARTITIONS, all_topics, delay_group, delay_topic
@@ -88,3 +88,22 @@ def test_a_timed_out_lookup_is_reported_as_incomplete_and_the_next_one_resumes(d
         assert asked < 1000
         found, is_whole = delays.lookup.find([none], 0.02)
     assert found == {}
+
+
+def test_a_task_that_moves_into_an_unused_partition_during_the_lookup_is_found(delays: StoredDelays) -> None:
+    key = COUNT + 1
+    record = (
+        delay_topic(delays.prefix, 240),
+        encode_key(key),
+        encode_delayed(Delayed(delays.due_ms + key, "due", b"task")),
+    )
+
+    class MovesTheTask(Consumer):
+        def committed(self, *arguments, **options):
+            assert delays.producer.produce_many([record], timeout_s=WITHIN_S) == [None]
+            return super().committed(*arguments, **options)
+
+    assert delays.found(1) == delays.due(1)  # from now on, the partitions have leaders
+    delays.lookup._consumer.close()
+    delays.lookup._consumer = MovesTheTask({"bootstrap.servers": delays.kafka, "group.id": delay_group(delays.prefix)})
+    assert delays.found(key) == delays.due(key)

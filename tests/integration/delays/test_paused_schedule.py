@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.schedules.schedule_state import Firing, ScheduleState
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, fire
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.schedules.schedule_state import Firing, ScheduleState
+from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, fire
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import KeyService, Refused
 from quorate.executor import encode_arguments

@@ -5,10 +5,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
-from quorate.cluster.engine.tables.operator_rules import NO_RULES
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.delays.scheduler import Scheduler
+from quorate.cluster.node.limits.operator_rules import NO_RULES
+from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.schedules.scheduler import Scheduler
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.executor import Guarantee, Handler
 from tests.integration.delays.test_paused_schedule import harness  # noqa: F401

@@ -104,6 +104,13 @@ def batched_soon(calls: list[Call]) -> None:
     act(calls)
 
 
+@handler(batch=Batch(size=SIZE, wait_s=0.05), retry=Retry(max_attempts=1000, base_s=0.01, cap_s=0.1))
+def batched_with_database(calls: list[Call]) -> None:
+    act(calls)
+    if not Path(f"{calls[0].args[0]}.up").exists():
+        raise ConnectionError("the database is down")
+
+
 @handler(batch=Batch(size=500, wait_s=60.0), lane="cpu-long")
 def batched_large(calls: list[Call]) -> None:
     act(calls)

@@ -6,7 +6,7 @@ import os
 import time
 from pathlib import Path
 
-from quorate.executor import Context, Retry, handler
+from quorate.executor import Context, Retry, RetryLater, handler
 
 NODE = os.environ.get("TEST_NODE", "node1")
 PATIENT = Retry(max_attempts=100_000, base_s=0.05, cap_s=0.2)
@@ -41,6 +41,18 @@ def fails_until(log: str, gate: str, context: Context) -> None:
 def dies(log: str, context: Context) -> None:
     _run(log, context)
     raise ValueError("no")
+
+
+@handler(lane="io-short", retry=None)
+def dies_until(log: str, gate: str, context: Context) -> None:
+    if not Path(gate).exists():
+        raise ConnectionError("the database is down")
+    _run(log, context)
+
+
+@handler(lane="io-short")
+def postponed(log: str) -> None:
+    raise RetryLater(3600)
 
 
 if NODE == "node4":

@@ -46,6 +46,10 @@ def run(client: Client, handler: str, log: Path, deeds: Sequence[str]) -> tuple[
     return keys, [status.state for status in client.statuses(keys)]
 
 
+def queued(client: Client, handler: str) -> int:
+    return sum(len(page.tasks) for page in client.unfinished("waiting", handler=handler))
+
+
 def runs(log: Path) -> Counter[int]:
     return Counter(key for keys in calls_in(log) for key in keys)
 
@@ -60,7 +64,7 @@ def test_a_backlog_in_all_partitions_forms_full_batches(client: Client, log: Pat
 
 def test_a_waiting_batch_blocks_no_other_handler_and_its_tasks_can_be_cancelled(client: Client, log: Path) -> None:
     cancelled, waiting = client.submit_many("batched", [(str(log), "raise"), (str(log), "ok")])
-    until(lambda: sum(lane.queued for view in client.lanes() for lane in view.lanes) >= 2, "the tasks are queued")
+    until(lambda: queued(client, "batched") == 2, "the tasks are queued")
     assert client.submit("unbatched").result(WITHIN_S) == "unbatched"
     assert cancelled.cancel()
     run(client, "batched", log, OTHERS)
@@ -75,6 +79,23 @@ def test_one_bad_task_goes_to_the_dead_letter_queue_alone(client: Client, log: P
     sizes = [len(call) for call in calls_in(log) if keys[0] in call]
     assert sizes[0] == SIZE
     assert sizes.count(1) == batch_handlers.TWICE.max_attempts
+
+
+def test_the_tasks_of_a_batch_that_is_filling_are_not_claimed(client: Client, log: Path) -> None:
+    first = client.submit("batched_at_most_once", str(log), "ok")
+    until(lambda: queued(client, "batched_at_most_once"), "the task is queued")
+    assert client.submit("unbatched").result(WITHIN_S) == "unbatched"
+    assert (first.status().state, first.status().attempt) == (TaskState.WAITING, 0)
+    assert run(client, "batched_at_most_once", log, OTHERS)[1] == [TaskState.DONE] * len(OTHERS)
+
+
+def test_an_outage_does_not_break_up_the_backlog(client: Client, log: Path) -> None:
+    keys = client.submit_many("batched_with_database", [(str(log), "ok")] * (100 * SIZE)).keys
+    until(lambda: sum(len(call) == 1 for call in calls_in(log)) >= 15, "the handler is called with single tasks")
+    assert sum(len(call) > 1 for call in calls_in(log)) <= 10
+    Path(f"{log}.up").touch()
+    client.wait(keys, WITHIN_S)
+    assert {one.state for one in client.statuses(keys)} == {TaskState.DONE}
 
 
 def test_retry_later_postpones_the_whole_batch_without_splitting_it(client: Client, log: Path) -> None:

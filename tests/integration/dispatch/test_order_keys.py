@@ -16,8 +16,8 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 from quorate import Client, Exhausted, Refused, TaskState, new_task
-from quorate.cluster.engine.tables.task_order import TASKS_PER_ORDER_MAX
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.node.ordering.task_order import TASKS_PER_ORDER_MAX
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from tests.integration.dispatch import ordered_handlers
@@ -129,6 +129,28 @@ def test_a_retried_dead_task_joins_the_end_of_its_order(cluster: Ordered) -> Non
     cluster.await_blocker(retried, waiting)
     cluster.gate.touch()
     cluster.finish_in_order([dead, waiting, retried, last])
+
+
+def test_a_bulk_retry_keeps_the_order_in_which_the_tasks_died(cluster: Ordered) -> None:
+    calls = [(str(cluster.log), str(cluster.gate))] * 40
+    dead = cluster.client.options(order_key=cluster.order_key).submit_many("dies_until", calls)
+    dead.wait(WITHIN_S)
+    cluster.gate.touch()
+    chosen = DeadFilter(handler="dies_until")
+    retry_of = {one.key: one.new_key for page in cluster.client.settle_dead("retry", chosen) for one in page.tasks}
+    cluster.finish_in_order([retry_of[key] for key in dead.keys])
+    assert [one for page in cluster.client.dead(chosen) for one in page.tasks] == []
+
+
+def test_a_purge_frees_an_order_whose_head_waits_for_its_retry(cluster: Ordered) -> None:
+    purged, successor = cluster.submit("postponed"), cluster.submit("step")
+    until(lambda: cluster.client.status(purged).state is TaskState.RETRYING, "the head is retrying", WITHIN_S)
+    cluster.client.purge("handler:postponed")
+    later, last = cluster.submit("postponed"), cluster.submit("step")
+    cluster.client.wait([successor], WITHIN_S)
+    assert cluster.client.status(purged).state is TaskState.CANCELLED
+    until(lambda: cluster.client.status(later).state is TaskState.RETRYING, "the new head is retrying", WITHIN_S)
+    cluster.await_blocker(last, later)
 
 
 def test_a_repeated_or_duplicate_submit_keeps_its_position(cluster: Ordered) -> None:

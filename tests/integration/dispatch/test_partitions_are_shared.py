@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.engine.tables.cluster_version import VersionTable, switch_command
-from quorate.cluster.engine.tables.partitions import PartitionsTable
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.members.partition_keeper import PartitionKeeper
+from quorate.cluster.node.members.cluster_version import VersionTable, switch_command
+from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.values.log.ownership import Grant
 from quorate.consensus import KeyService
 from tests.waiting import until

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.engine.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
+from quorate.cluster.node.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.values.errors import Exhausted
 from quorate.cluster.values.formats.checkpoint import parse_pointer
 from quorate.cluster.values.formats.envelope import CLAIMED, encode_key

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.tables.all_tables import new_tables
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.all_tables import new_tables
 from quorate.consensus import KeyService
 
 

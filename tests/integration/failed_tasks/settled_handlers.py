@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
 from quorate.executor import Context, Retry, handler
@@ -38,3 +39,16 @@ def pays(folder: str, context: Context) -> None:
 def works(folder: str, context: Context) -> int:
     leave_effect(folder, context.key)
     return context.key
+
+
+def was_paid_slowly(folder: str, gate: str, context: Context) -> bool:
+    """Announce the check, and answer once the gate is open."""
+    Path(f"{gate}-asked").touch()
+    while not Path(gate).exists():
+        time.sleep(0.01)
+    return was_paid(folder, context)
+
+
+@handler(guarantee="exactly-once", check=was_paid_slowly, settle_s=0.1, retry=None)
+def pays_with_a_slow_check(folder: str, gate: str, context: Context) -> None:
+    pays(folder, context)

@@ -10,7 +10,7 @@ import pytest
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.outcomes.settled_records import SettledRecords
+from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_dead, encode_settlement
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.topics import dead_topic

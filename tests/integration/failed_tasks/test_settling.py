@@ -16,11 +16,11 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, UNIQUE_VALUE
+from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.topics import dead_topic, tasks_topic
-from quorate.cluster.values.task import TaskState
+from quorate.cluster.values.task import UNIQUE_VALUE, TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
@@ -137,6 +137,22 @@ def test_retrying_an_exactly_once_task_checks_for_the_effect_of_the_dead_one(har
     harness.client.wait([retried.new_key], WITHIN_S)
     assert harness.client.status(retried.new_key).state is TaskState.DONE
     assert (harness.runs(handle.key), harness.runs(retried.new_key)) == (1, 0)
+
+
+def test_the_retry_of_a_dead_payment_does_not_pay_again_after_its_node_dies_during_the_check(
+    harness: ClusterHarness, tmp_path: Path
+) -> None:
+    gate = tmp_path / "gate"
+    handle = harness.client.submit("pays_with_a_slow_check", str(harness.effects), str(gate))
+    handle.wait(WITHIN_S)
+    [retried] = harness.settle("retry", DeadFilter(keys=(handle.key,)))
+    until((tmp_path / "gate-asked").exists, "the retry is claimed and its check is called")
+    harness.cluster.kill("node1")
+    gate.touch()
+    harness.cluster.up()
+    harness.client.wait([retried.new_key], WITHIN_S)
+    assert (harness.runs(handle.key), harness.runs(retried.new_key)) == (1, 0)
+    assert harness.client.status(retried.new_key).state is TaskState.DONE
 
 
 def test_a_bulk_retry_skips_tasks_that_die_again_meanwhile(harness: ClusterHarness, tmp_path: Path) -> None:

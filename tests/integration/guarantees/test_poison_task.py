@@ -17,10 +17,11 @@ from tests.integration.dispatch.spread_submits import submit_spread
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
 INNOCENT = 40
+DEATHS_MAX = 4 + 5  # one more for each halving of the 41 tasks
 WITHIN_S = 300.0
 
 
-def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_finish(
+def test_a_task_that_kills_its_node_is_dead_lettered_and_all_others_finish(
     kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     handlers = ("tests.integration.guarantees.deadly_handlers",)
@@ -29,7 +30,7 @@ def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_fi
     (tmp_path / "pid").write_text(str(node["pid"]))
     try:
         with Client(node["api"], timeout_s=60) as client:
-            # A partition's first records are claimed, and their first death may be counted twice (life-of-a-task.md).
+            # A partition's first records are claimed. Get past them, so that the first run has no claim.
             submit_spread(client, "nothing", [()] * 1000).wait(60)
             others = client.submit_many("innocent", [(str(tmp_path), number) for number in range(INNOCENT)])
             poison = client.submit("kills_its_node", str(tmp_path)).key
@@ -41,7 +42,7 @@ def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_fi
             assert time.monotonic() < deadline, f"unfinished after {deaths} deaths"
             if not is_running(read_state(cluster.directory)["nodes"][0]):
                 deaths += 1
-                assert deaths <= 3, f"{len(list(tmp_path.glob('done-*')))} tasks finished"
+                assert deaths <= DEATHS_MAX, f"{len(list(tmp_path.glob('done-*')))} tasks finished"
                 (tmp_path / "pid").unlink()  # the handler must not read the old process ID or a partial file
                 (tmp_path / "pid.new").write_text(str(cluster.start_node(node["name"])))
                 (tmp_path / "pid.new").rename(tmp_path / "pid")
@@ -49,8 +50,8 @@ def test_a_task_that_kills_its_node_is_dead_after_three_deaths_and_all_others_fi
                 break
             time.sleep(0.2)
         # Then
-        assert (deaths, statuses[0].state) == (3, TaskState.DEAD)
-        assert "its node died 3 times" in (statuses[0].error or "")
+        assert statuses[0].state is TaskState.DEAD
+        assert f"its node died {deaths - 1} times" in (statuses[0].error or "")  # the first death is not recorded
         assert {one.state for one in statuses[1:]} == {TaskState.DONE}
         assert len(list(tmp_path.glob("done-*"))) == INNOCENT
     finally:

@@ -12,13 +12,13 @@ import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.outcomes.result_index import Found, slack_s
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.node.outcomes.result_reader import ResultReader
+from quorate.cluster.node.results.result_index import Found, slack_s
+from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.values.errors import ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
@@ -200,21 +200,21 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str)
         assert producer.produce_many(stored, timeout_s=20) == [None, None]
         before = ends.read(10.0)
         first = read(None)
-        until(lambda: first.find(40).is_gone and first.find(7).is_gone, "both have expired")
+        until(lambda: first.find([40])[40].is_gone and first.find([7])[7].is_gone, "both have expired")
         until(lambda: sum(ends.read(10.0).values()) > sum(before.values()), "the floor was told")
         # When Kafka deletes them
         delete_below(kafka, before)
         # Then a second reader knows up to which key results may have expired, without asking the ledger
         second = read(None)
         until(lambda: second.has_read_all(1.0), "the second reader has read all")
-        assert second.find(40) == second.find(8) == Found(is_gone=True)
-        assert second.find(41) == Found()
+        assert second.find([40])[40] == second.find([8])[8] == Found(is_gone=True)
+        assert second.find([41])[41] == Found()
         # And when the watermark is deleted too, readers depend on the ledger
         delete_below(kafka, ends.read(10.0))
         third, fourth = read(None), read(100)
         until(lambda: fourth.has_read_all(1.0), "the fourth reader has read all")
-        assert fourth.find(99) == Found(is_gone=True)
-        assert fourth.find(100) == Found()
+        assert fourth.find([99])[99] == Found(is_gone=True)
+        assert fourth.find([100])[100] == Found()
         assert not third.has_read_all(0.5), "without the word of a majority it does not know"
     finally:
         for reader in readers:

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.engine.tables.all_tables import new_tables
-from quorate.cluster.engine.tables.cluster_version import VersionTable
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.members.upgrade import Upgrade
+from quorate.cluster.node.all_tables import new_tables
+from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.topics.upgrade import Upgrade
 from quorate.cluster.values.errors import Refused
 from quorate.consensus import InvalidArgument, KeyService, StoredLedger
 from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX, QUEUED_BYTES_MAX, TICK_BYTES, MessageQueue

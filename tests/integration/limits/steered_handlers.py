@@ -58,7 +58,7 @@ def turns_out_long(gate: str) -> None:
         time.sleep(0.01)
 
 
-@handler
+@handler(lane="cpu-long")
 def takes_long(s: float) -> None:
     time.sleep(s)
 
@@ -91,6 +91,6 @@ def together_until(folder: str, gate: str) -> None:
             time.sleep(0.01)
 
 
-@handler
+@handler(max_running=4)  # keeps a flood waiting, instead of starting 64 processes on each node
 def fetch(page: int) -> None:
     time.sleep(0.2)

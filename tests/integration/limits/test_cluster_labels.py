@@ -84,15 +84,15 @@ def learning(tmp_path: Path, kafka: str) -> Iterator[Learning]:
 
 def test_a_label_learned_on_one_node_applies_on_all_and_survives_a_full_restart(learning: Learning) -> None:
     # Given an unlabeled handler, whose tasks go to the default lane
-    assert learning.stored("cpu-long") == 0
+    assert learning.stored("io-long") == 0
     # When one node has learned that it is long
     learner = learning.learn_on_one()
     [label] = [each for each in learning.labels(learner) if each.node == learner]
-    assert (label.lane, label.routes) == ("cpu-long", True)
+    assert (label.lane, label.routes) == ("io-long", True)
     assert "200 ms" in label.why
     # Then every node stores its tasks in the lane for long ones, whether it ran any itself or not.
     for node in learning.clients:
-        learning.until_routed(node, "cpu-long")
+        learning.until_routed(node, "io-long")
     # But the label does not apply to another kind of the same handler
     short = learning.stored("cpu-short")
     learning.run(learner, 0.01, kind="small")
@@ -101,8 +101,8 @@ def test_a_label_learned_on_one_node_applies_on_all_and_survives_a_full_restart(
     learning.stop()
     learning.start()
     # Then they still know it, before any of them has run one.
-    long = learning.stored("cpu-long")
+    long = learning.stored("io-long")
     for number, node in enumerate(learning.clients, 1):
         assert [each.node for each in learning.labels(node)].count(learner) == 1
         learning.run(node, 0.01)
-        assert learning.stored("cpu-long") == long + number
+        assert learning.stored("io-long") == long + number

@@ -9,9 +9,9 @@ from queue import SimpleQueue
 
 import pytest
 
-from quorate.cluster.engine.tables.labels import LabelKey, learn
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.code.labels import ClusterLabels
+from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.handlers.labels_table import LabelKey, learn
 from quorate.consensus import KeyService
 from quorate.executor import Executor, Label, Lane, Outcome, Status, Task, encode_arguments
 from tests.waiting import until
@@ -85,7 +85,7 @@ def test_a_label_in_the_ledger_sets_the_lane_for_routing_and_execution(harness: 
 
 
 def test_a_learned_label_is_published_and_logged(harness: LabelHarness, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "quorate.cluster.node.code.labels")
+    caplog.set_level(logging.INFO, "quorate.cluster.node.handlers.labels")
     # When three runs have exceeded the cutoff for short tasks
     for seq in range(3):
         harness.offer(seq, 0.3)
@@ -94,9 +94,9 @@ def test_a_learned_label_is_published_and_logged(harness: LabelHarness, caplog: 
     mine = LabelKey("naps", "", harness.address)
     until(lambda: mine in harness.labels.table.rows, "the ledger has the label", WITHIN_S)
     label = harness.labels.table.rows[mine]
-    assert label.lane is Lane.CPU_LONG
-    until(lambda: harness.labels.lane_for("naps", "") is Lane.CPU_LONG, "tasks are routed by it", WITHIN_S)
-    assert "routing_label handler=naps kind= lane=cpu-long before=None" in caplog.text
+    assert label.lane is Lane.IO_LONG
+    until(lambda: harness.labels.lane_for("naps", "") is Lane.IO_LONG, "tasks are routed by it", WITHIN_S)
+    assert "routing_label handler=naps kind= lane=io-long before=None" in caplog.text
 
 
 def test_labels_of_former_members_are_dropped(harness: LabelHarness) -> None:
@@ -111,7 +111,7 @@ def test_labels_of_former_members_are_dropped(harness: LabelHarness) -> None:
 def test_without_a_quorum_no_label_is_published_and_routing_is_unchanged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level(logging.DEBUG, "quorate.cluster.node.code.labels")
+    caplog.set_level(logging.DEBUG, "quorate.cluster.node.handlers.labels")
     # Given a node whose peers never answer.
     harness = LabelHarness(tmp_path, peers=free_addresses(2))
     try:

@@ -11,6 +11,7 @@ import urllib.request
 import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -223,13 +224,19 @@ def test_a_delayed_task_runs_now_and_not_again_at_its_old_time(nodes: Nodes, tmp
     assert soon.cancel()
 
 
+def is_retrying_after(client: Client, key: int, error: str) -> bool:
+    """The error alone can be found in Kafka before this node's ledger has seen the attempt start and end."""
+    status = client.status(key)
+    return status.state is TaskState.RETRYING and error in (status.error or "")
+
+
 def test_a_retry_shows_its_traceback_and_arguments_and_can_run_now(nodes: Nodes, tmp_path: Path) -> None:
     effects = tmp_path / "effects"
     task = nodes.client.submit("look_up", str(effects), 2)
     for attempt in (1, 2):
         error = f"no customer in attempt {attempt}"
         for client in nodes.each:
-            until(lambda: error in (client.status(task.key).error or ""), "the failure is shown")  # noqa: B023
+            until(partial(is_retrying_after, client, task.key, error), "the failure is shown")
             assert "KeyError: 'customer'" in client.status(task.key).traceback
         [retry] = listed(nodes.client, "retrying", handler="look_up")
         assert (retry.key, retry.failed_attempts, error in retry.error) == (task.key, attempt, True)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.engine.load.fair_shares import ShareRequest
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.limits.fair_shares import ShareRequest
 from quorate.cluster.node.limits.held_shares import NO_SHARE, HeldShares
 from quorate.consensus import KeyService, Share
 

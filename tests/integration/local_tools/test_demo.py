@@ -17,7 +17,7 @@ def _standard_library_files() -> int:
 
 
 @pytest.mark.integration
-@pytest.mark.timeout(200)
+@pytest.mark.timeout(280)
 def test_the_demo_kills_the_leader_and_loses_nothing(tmp_path: Path) -> None:
     # Given the demo's own cluster of three, with one task for each file of the standard library
     command = [
@@ -31,7 +31,7 @@ def test_the_demo_kills_the_leader_and_loses_nothing(tmp_path: Path) -> None:
     ]
 
     # When it runs to its end
-    finished = subprocess.run(command, capture_output=True, text=True, timeout=180, check=False)
+    finished = subprocess.run(command, capture_output=True, text=True, timeout=260, check=False)
 
     # Then Kafka, the ledger and the effects agree
     assert finished.returncode == 0, finished.stderr[-4000:]

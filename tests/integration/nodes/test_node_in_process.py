@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.flow.failure_log import LINES_PER_SECOND_MAX
+from quorate.cluster.node.limits import tenant_limits
 from quorate.cluster.node.limits.tenant_leases import POLL_S
 from quorate.cluster.node.node import Node
+from quorate.cluster.node.retries.failure_log import LINES_PER_SECOND_MAX
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask
 from quorate.consensus import ShareRow
@@ -60,6 +61,19 @@ def test_a_failed_start_leaves_no_thread(kafka: str, topic_prefix: str, tmp_path
         assert not thread.is_alive(), thread.name
 
 
+def test_a_node_fails_when_its_executor_has_crashed(
+    kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = new_node(kafka, topic_prefix, tmp_path, "tests.integration.failed_tasks.settled_handlers")
+    node.start()
+    try:
+        monkeypatch.setattr("quorate.executor.scheduling.scheduler.SIZING_S", "not a number")
+        assert node.failed.wait(WITHIN_S)
+        assert "the executor has stopped: TypeError" in node.why_not_ready()
+    finally:
+        node.stop(0.0)
+
+
 def test_each_failure_of_a_burst_is_logged_or_counted(node: Node, caplog: pytest.LogCaptureFixture) -> None:
     count = 10 * LINES_PER_SECOND_MAX
 
@@ -72,9 +86,11 @@ def test_each_failure_of_a_burst_is_logged_or_counted(node: Node, caplog: pytest
 
 
 def test_a_tenant_share_is_retried_with_pauses_until_the_ledger_has_capacity(
-    node: Node, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    node: Node, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Given a ledger that has reached its maximum number of cluster-wide limits
+    # Given a ledger that has reached its maximum number of cluster-wide limits, and a node that expects free space,
+    # as it does while its replica lags
+    monkeypatch.setattr(tenant_limits, "CLUSTER_SUBJECTS_MAX", 2 * NAMES_MAX)
     caplog.set_level(logging.DEBUG, "quorate.cluster.node.limits.held_shares")
     ledger = node._core.ledger
     ledger.share([ShareRow(f"other {number}", 1, 1, 1) for number in range(NAMES_MAX)], timeout_s=WITHIN_S)

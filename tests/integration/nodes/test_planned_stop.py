@@ -21,6 +21,33 @@ LONG_S = 100
 WITHIN_S = 60.0
 
 
+def node_of_worker(nodes, pid):
+    [node] = [each for each in nodes if pid in {one.pid for one in psutil.Process(each["pid"]).children(True)}]
+    return node
+
+
+def test_a_task_can_submit_its_next_step_while_its_node_stops(kafka, topic_prefix, tmp_path, monkeypatch):
+    monkeypatch.setenv("QUORATE_GRACE_S", str(LONG_S))
+    cluster = LocalCluster(
+        tmp_path / "cluster", 3, ("tests.integration.nodes.stopped_handlers",), kafka=kafka, prefix=topic_prefix
+    )
+    nodes, runs = cluster.up()["nodes"], tmp_path / "runs"
+    try:
+        with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
+            task = client.submit("next_step", str(tmp_path))
+            until(lambda: runs.exists() and runs.read_text(), "it has written its process ID")
+            node = node_of_worker(nodes, int(runs.read_text()))
+            psutil.Process(node["pid"]).send_signal(signal.SIGTERM)
+            until(lambda: "stop_waits" in Path(node["data_dir"], "node.log").read_text(), "the grace period has begun")
+            (tmp_path / "gate").touch()
+            task.result(WITHIN_S)
+            assert len(runs.read_text().split()) == 1
+            assert cluster.await_end(node["name"], timeout_s=30) == 0
+    finally:
+        (tmp_path / "gate").touch()
+        cluster.down()
+
+
 def test_other_nodes_take_over_the_partitions_while_a_long_task_finishes(
     kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -36,9 +63,7 @@ def test_other_nodes_take_over_the_partitions_while_a_long_task_finishes(
             key = client.submit("long", str(began), str(ended), LONG_S, str(gate)).key
             until(lambda: began.exists() and began.read_text(), "it has written its process ID")
             runner = int(began.read_text())
-            [node] = [
-                each for each in nodes if runner in {one.pid for one in psutil.Process(each["pid"]).children(True)}
-            ]
+            node = node_of_worker(nodes, runner)
             # When
             process = psutil.Process(node["pid"])
             process.send_signal(signal.SIGTERM)

@@ -18,7 +18,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.node.code.absent_handlers import FILE_NAME
+from quorate.cluster.node.handlers.absent_handlers import FILE_NAME
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.integration.standalone_executor.executor_harness import await_that
@@ -69,8 +69,8 @@ class ClusterHarness:
     def work_left_s(self) -> float | None:
         """Return the metric that KEDA reads, or None if it is absent."""
         with urllib.request.urlopen(f"{self._web}/metrics", timeout=WITHIN_S) as answer:
-            found = re.search(r"^quorate_work_left_seconds (\S+)$", answer.read().decode(), re.MULTILINE)
-        return float(found[1]) if found else None
+            found = re.findall(r"^quorate_queue_work_left_seconds\S* (\S+)$", answer.read().decode(), re.MULTILINE)
+        return sum(map(float, found)) if found else None
 
     def lines(self, key: int) -> list[str]:
         path = self.folder / str(key)
@@ -164,6 +164,7 @@ def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
         assert [harness.ended(key) for key in keys] == [TaskState.DONE] * 2
         assert [harness.lines(key) for key in keys] == [["run-1", "effect"]] * 2
         await_that(lambda: harness.work_left_s() == 0, "the workers could not scale back to zero")
+        assert sum(lane.started for lane in harness.client.nodes()[0].lanes) >= len(keys)
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back

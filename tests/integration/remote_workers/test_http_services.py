@@ -107,9 +107,10 @@ def test_positional_arguments_form_the_body(harness: ExecutorHarness, service: S
 
 def test_connections_are_reused(harness: ExecutorHarness, service: Service) -> None:
     before = service.connections
-    for seq in harness.offer_many("charge", [(n,) for n in range(200)]):
-        assert harness.outcome(seq).status is Status.DONE
-    assert service.connections - before < 100
+    for _ in range(20):  # in rounds, because concurrent requests each need a connection
+        for seq in harness.offer_many("charge", [(n,) for n in range(10)]):
+            assert harness.outcome(seq).status is Status.DONE
+    assert service.connections - before <= 10
 
 
 @pytest.mark.parametrize(

@@ -274,3 +274,37 @@ def test_an_executor_that_stops_lets_its_workers_finish() -> None:
     stopping.join(10.0)
     assert not stopping.is_alive()
     await_that(lambda: worker.error is not None or "end" in worker.words, "the stream is still open")
+
+
+def test_a_stop_reports_a_leased_task_only_when_the_worker_has_stopped_it() -> None:
+    harness = ExecutorHarness(())
+    worker = RawWorker(harness.executor.listen("127.0.0.1:0", return_s=30.0))
+    worker.heard("welcome")
+    harness.executor.hold(7, time.monotonic() + 600.0)
+    seq = harness.offer("work", lease=7)
+    number = worker.task().number
+    stopping = threading.Thread(target=harness.executor.stop, args=(0.0,))
+    stopping.start()
+    # When the grace period is over, then the worker is told to stop the task, and the node still listens to it
+    worker.heard("cancel")
+    beats = worker.words.count("beat")
+    worker.say(beat=pb.WorkerBeat(number=1))
+    worker.until(lambda: worker.words.count("beat") > beats, "the heartbeat was not answered")
+    assert seq not in harness.outcomes
+    worker.end(number, status=pb.TaskEnd.CANCELLED)
+    assert harness.outcome(seq).status is Status.LOST
+    stopping.join()
+    worker.hang_up()
+
+
+def test_a_stop_outwaits_the_lease_of_a_worker_that_does_not_answer() -> None:
+    harness = ExecutorHarness(())
+    worker = RawWorker(harness.executor.listen("127.0.0.1:0", return_s=30.0))
+    worker.heard("welcome")
+    harness.executor.hold(7, lease_ends_s := time.monotonic() + 5.0)
+    seq = harness.offer("work", lease=7)
+    worker.task()
+    worker.hang_up()
+    harness.executor.stop(0.0)
+    assert harness.outcome(seq).status is Status.LOST
+    assert time.monotonic() >= lease_ends_s

@@ -9,7 +9,7 @@ import threading
 import time
 from pathlib import Path
 
-from quorate import Retry, handler
+from quorate import Batch, Retry, handler
 
 MEGABYTE = 1_000_000
 HELD_S = 60
@@ -58,3 +58,8 @@ def share_with_forks(megabytes, forks):
     for _ in range(forks):
         os.wait()
     return len(held) // MEGABYTE
+
+
+@handler(batch=Batch(size=12, wait_s=60))
+def insert(calls):
+    pass

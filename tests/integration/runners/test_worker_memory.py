@@ -14,11 +14,12 @@ import pytest
 from quorate import Client, Executor, TaskDead, TaskDied
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.executor import ExecutorError, HandlerLoadError, Outcome, Status, Task, encode_arguments
+from quorate.executor.retries import is_shared
 from tests.contracts.runners.compiled import java_source
 from tests.integration.nodes.test_node_start import QUORATE
 from tests.integration.runners import hungry_handlers
 from tests.integration.runners.hungry_handlers import devour, devour_in_subprocess, reserve, share_with_forks
-from tests.integration.standalone_executor.executor_harness import await_file
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -47,6 +48,16 @@ def test_reserved_address_space_and_thread_stacks_do_not_count(executor: Executo
 
 def test_pages_shared_with_forked_children_count_once(executor: Executor) -> None:
     assert executor.submit(share_with_forks, LIMIT_MB // 3, 4).result(WITHIN_S) == LIMIT_MB // 3
+
+
+def test_a_batch_that_exceeds_the_limit_while_it_is_decoded_fails_as_a_whole() -> None:
+    harness = ExecutorHarness([hungry_handlers.__name__], worker_memory_mb=LIMIT_MB // 2)
+    try:
+        seqs = harness.offer_many("insert", [("row",)] * 4 + [([[]] * 800_000,)] * 8)
+        faults = [harness.outcome(seq).fault for seq in seqs]
+    finally:
+        harness.executor.stop(0.0)
+    assert all(fault is not None and is_shared(fault) for fault in faults)
 
 
 def test_a_jvm_runs_with_a_larger_heap_than_the_limit() -> None:

@@ -150,6 +150,12 @@ async def hold_the_loop(path):
     while not os.path.exists(path): time.sleep(0.01)
 
 @handler
+async def hold_the_loop_in_a_subtask(path): await asyncio.gather(hold_the_loop(path))
+
+@handler(timeout_s=1)
+async def hang_the_loop(): time.sleep(600)
+
+@handler
 def fork_and_leave(path):
     """The copy runs on into the end of the handler, as a careless program does."""
     if os.fork() == 0:
@@ -211,19 +217,23 @@ class ExecutorHarness:
         *,
         start: bool = True,
         guarantee: Guarantee = Guarantee.AT_LEAST_ONCE,
+        **memory_limits: int,
     ) -> None:
         self.outcomes: dict[int, Outcome] = {}
         self.labels: list[Label] = []
         self.progress: list[Progress] = []
+        self.output: list[tuple[int, str]] = []
         self._changed = threading.Condition()
         self._seq = 0
         self.executor = Executor(
             tuple(modules),
             sources=tuple(sources),
             workers=workers,
+            **memory_limits,
             on_outcomes=self._take,
             on_labels=self._note(self.labels),
             on_progress=self._note(self.progress),
+            on_output=self._note(self.output),
             limits=limits,
             guarantee=guarantee,
         )

@@ -40,8 +40,8 @@ from quorate.executor.system.gauges import Gauges
 with Executor(workers=1) as executor:
     assert executor.submit(os.getpid).result(20) != os.getpid()
     held = use_up()
-    looked, known = [], Gauges.memory_share
-    Gauges.memory_share = lambda self, runners: looked.append(known(self, runners)) or looked[-1]
+    looked, known = [], Gauges.memory
+    Gauges.memory = lambda self, runners: looked.append(known(self, runners)) or looked[-1]
     deadline = time.monotonic() + 20
     while len(looked) < 2 and time.monotonic() < deadline:
         assert executor.submit(abs, -7).result(20) == 7

@@ -130,11 +130,44 @@ def test_a_worker_with_too_many_abandoned_threads_is_drained_and_replaced(make_h
     await_that(lambda: not is_alive(runner.pid), "its process was kept")
 
 
+@pytest.mark.parametrize("handler", ["hold_the_loop", "hold_the_loop_in_a_subtask"])
+def test_a_blocking_call_in_a_coroutine_kills_no_task(make_harness: Make, tmp_path: Path, handler: str) -> None:
+    one, gate = make_harness(), tmp_path / "gate"
+    neighbour = one.offer("wait_in_loop", str(gate), str(tmp_path / "started"))
+    await_file(tmp_path / "started")
+    blocking = one.offer(handler, str(gate))
+    await_that(lambda: any("blocks its event loop" in each.why for each in one.executor.reasons()), "it is not noticed")
+    assert one.value("later", 7) == 7  # in a new loop
+    gate.touch()
+    assert [one.outcome(seq).status for seq in (neighbour, blocking)] == [Status.DONE] * 2
+
+
+def test_a_start_hook_that_leaves_a_loop_running_is_named_as_the_cause(tmp_path: Path, monkeypatch) -> None:
+    source = """
+import asyncio
+from quorate.executor import handler, on_worker_start
+@on_worker_start
+def browser(): asyncio._set_running_loop(asyncio.new_event_loop())
+@handler
+async def ping(): pass
+"""
+    (tmp_path / "looping_hook.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    one = ExecutorHarness(["looping_hook"])
+    try:
+        one.offer("ping")
+        # The delay has doubled twice, which it does not for a worker that reports itself ready and then crashes.
+        await_that(lambda: any(each.decision == "replace in 0.4 s" for each in one.executor.reasons()), "no backoff")
+        assert any("left an event loop running" in each.why for each in one.executor.reasons())
+    finally:
+        one.executor.stop(0.0)
+
+
 def test_only_the_task_that_blocks_the_event_loop_is_charged(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
     neighbour = one.offer("wait_in_loop", str(tmp_path / "never"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
-    stuck = one.run("hold_the_loop", str(tmp_path / "never"))
+    stuck = one.run("hang_the_loop")
     assert (stuck.status, "5 s" in (stuck.error or "")) == (Status.TIMED_OUT, True), stuck
     assert one.outcome(neighbour).status is Status.LOST
 

@@ -43,6 +43,9 @@ if __name__ == "__main__":
 LOST = """
 import asyncio, time
 from quorate.executor import Executor
+from quorate.executor.scheduling import overrun_watch
+
+overrun_watch.BLOCKED_S_MAX = 0.0  # shortened from a minute
 
 async def nap(duration_s): await asyncio.sleep(duration_s)
 

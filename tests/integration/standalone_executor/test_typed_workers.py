@@ -8,7 +8,7 @@ from quorate import Executor, TaskFailed
 from quorate.executor import Status
 from quorate.executor.rpc import RemoteWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
-from tests.integration.standalone_executor.typed_handlers import Bill, Order, typed_bill, typed_json, typed_ship
+from tests.integration.standalone_executor.typed_handlers import Bill, Order, Patch, typed_bill, typed_json, typed_ship
 
 pytestmark = pytest.mark.integration
 
@@ -38,6 +38,7 @@ def test_a_remote_worker_converts_the_arguments_of_its_tasks() -> None:
             await_that(lambda: "typed_ship" in harness.executor.handlers, "the worker did not connect", 60)
             assert harness.value("typed_ship", Order(7)) == repr(Order(7))
             assert harness.value("typed_ship", {"number": 7}) == "{'number': 7}"
+            assert harness.value("typed_patch", Patch(cents=3)) == {"cents": 300}
             misfit = harness.run("typed_ship", Bill(orders=[]))
             assert (misfit.status, misfit.fault and misfit.fault.is_final) == (Status.FAILED, True)
     finally:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
-from pydantic import BaseModel
+from pydantic import AfterValidator, BaseModel
 
 from quorate import Context, checks, handler
 
@@ -22,6 +22,16 @@ class Order:
 
 class Bill(BaseModel):
     orders: list[Order]
+
+
+class Patch(BaseModel):
+    cents: Annotated[int, AfterValidator(lambda euros: euros * 100)]
+    note: str = ""
+
+
+@handler
+def typed_patch(patch: Patch) -> Any:
+    return patch.model_dump(exclude_unset=True)
 
 
 @handler

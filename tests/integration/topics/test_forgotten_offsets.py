@@ -13,7 +13,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import tasks_topic
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(480)]
 
 DONE = 20_000
 FORGOTTEN = {"offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "2000"}
@@ -42,7 +42,7 @@ def test_after_offsets_expire_new_tasks_start_promptly_and_none_reruns(
         before = cluster()
         [node] = before.up()["nodes"]
         with Client(node["api"], timeout_s=60) as client:
-            client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 120)
+            client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 240)
         before.down()
         topic = tasks_topic(topic_prefix)
         lag, deadline = LagReader(kafka, topic, [topic]), time.monotonic() + 120

@@ -20,7 +20,7 @@ from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, repair_topics, set_retention
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
-from quorate.cluster.kafka.topics.topic_rules import SEGMENT_BYTES, wanted_settings
+from quorate.cluster.kafka.topics.topic_rules import SEGMENT_BYTES, unmet_settings, wanted_settings
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
@@ -55,7 +55,7 @@ def test_a_topic_whose_retention_would_delete_queued_tasks_is_repaired(kafka: st
     for name in made:
         found = settings_of(kafka, name)
         assert (found["retention.bytes"], found["retention.ms"], found["cleanup.policy"]) == ("-1", "-1", "delete")
-    until(lambda: wanted_settings(made[0], 1).items() <= settings_of(kafka, made[0]).items(), "the last step is done")
+    until(lambda: not unmet_settings(wanted_settings(made[0], 1), settings_of(kafka, made[0])), "the last step is done")
 
 
 def test_retention_is_set_on_a_topic_that_appears_late(kafka: str, topic_prefix: str) -> None:

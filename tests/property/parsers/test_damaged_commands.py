@@ -7,17 +7,14 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from quorate.cluster.engine.tables import (
-    cancels,
-    labels,
-    legacy_limits,
-    limit_commands,
-    partitions,
-    schedules,
-    task_order,
-)
-from quorate.cluster.engine.tables.all_tables import new_tables
-from quorate.cluster.engine.tables.cluster_version import switch_command
+from quorate.cluster.node.all_tables import new_tables
+from quorate.cluster.node.cancels import cancels_table as cancels
+from quorate.cluster.node.handlers import labels_table as labels
+from quorate.cluster.node.limits import legacy_limits, limit_commands
+from quorate.cluster.node.members.cluster_version import switch_command
+from quorate.cluster.node.ordering import task_order
+from quorate.cluster.node.partitions import partitions_table as partitions
+from quorate.cluster.node.schedules import schedules_table as schedules
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus.ledger.commands import Entry, NewerEntry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import HEAD, LedgerMachine

@@ -107,7 +107,21 @@ def test_the_headers_set_the_idempotency_key_and_the_trace() -> None:
     assert submitted_task(b'{"handler": "add"}', ["b"], "malformed").trace == ""
 
 
-@pytest.mark.parametrize("values", [[""], ["é"], ["b"], ["a", "b"]])
+@pytest.mark.parametrize(
+    ("body", "header", "unique"),
+    [
+        ({}, '"order-42"', "order-42"),
+        ({"unique": "order-42"}, '"order-42"', "order-42"),
+        ({}, r'"a \"b\" \\"', 'a "b" \\'),
+        ({}, '"a" and "b"', '"a" and "b"'),
+        ({"unique": '"a"'}, '"a"', '"a"'),
+    ],
+)
+def test_an_idempotency_key_may_be_a_quoted_string(body: dict[str, str], header: str, unique: str) -> None:
+    assert submitted_task(json.dumps({"handler": "add", **body}).encode(), [header]).unique == unique
+
+
+@pytest.mark.parametrize("values", [[""], ['""'], ["é"], ["b"], ["a", "b"]])
 def test_an_empty_or_ambiguous_idempotency_key_is_refused(values: list[str]) -> None:
     with pytest.raises(Refused, match="Idempotency-Key"):
         submitted_task(b'{"handler": "add", "unique": "a"}', values)

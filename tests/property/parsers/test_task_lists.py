@@ -9,14 +9,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.outcomes.queue_messages import (
-    MAGIC,
-    PartitionOffsets,
-    Reply,
-    decode_message,
-    encode_message,
-)
-from quorate.cluster.engine.outcomes.unfinished_pages import STATES, PartitionRows, Query, merged_page, parse_offsets
+from quorate.cluster.node.queues.queue_messages import MAGIC, PartitionOffsets, Reply, decode_message, encode_message
+from quorate.cluster.node.queues.unfinished_pages import STATES, PartitionRows, Query, merged_page, parse_offsets
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import UnfinishedView
 from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields, wrong_text

@@ -6,11 +6,18 @@ Each input line is `[snapshot or null, [[command, time_ms], ...]]`. Each output 
 import json
 import sys
 
-from quorate.cluster.engine.tables import limits
-from quorate.cluster.engine.tables.drains import drained_nodes
-from quorate.cluster.engine.tables.renames import renames_of
-from quorate.cluster.engine.tables.totals import tenants_of, totals_of
 from quorate.consensus import CommandRefused, Context
+
+if __name__ == "__main__":  # the paths of 0.2
+    from quorate.cluster.engine.tables import limits
+    from quorate.cluster.engine.tables.drains import drained_nodes
+    from quorate.cluster.engine.tables.renames import renames_of
+    from quorate.cluster.engine.tables.totals import tenants_of, totals_of
+else:
+    from quorate.cluster.node.limits import limits_table as limits
+    from quorate.cluster.node.limits.drains import drained_nodes
+    from quorate.cluster.node.limits.renames import renames_of
+    from quorate.cluster.node.limits.totals import tenants_of, totals_of
 
 
 def replay(snapshot, entries):

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.tables.labels import LabelsTable, forget, learn, routing_labels
+from quorate.cluster.node.handlers.labels_table import LabelsTable, forget, learn, routing_labels
 from quorate.consensus import CommandRefused, Context
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine

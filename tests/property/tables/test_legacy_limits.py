@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.tables import legacy_limits
-from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb, parse_change
-from quorate.cluster.engine.tables.limits import SUBJECTS_MAX, LimitsState, changed
+from quorate.cluster.node.limits import legacy_limits
+from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb, parse_change
+from quorate.cluster.node.limits.limits_table import SUBJECTS_MAX, LimitsState, changed
 from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.consensus import CommandRefused
 from tests.chaos.upgrades.versioned_node import unpack_release

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.tables.limit_commands import Verb, command, parse_change
-from quorate.cluster.engine.tables.limits import LimitsTable
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
+from quorate.cluster.node.limits.limit_commands import Verb, command, parse_change
+from quorate.cluster.node.limits.limits_table import LimitsTable
+from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.consensus import Context
 
 pytestmark = pytest.mark.unit

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.members.balance import SPREAD, balanced
-from quorate.cluster.engine.tables.partitions import evict_command
+from quorate.cluster.node.partitions.balance import SPREAD, balanced
+from quorate.cluster.node.partitions.partitions_table import evict_command
 from tests.ownership_world import World
 
 pytestmark = pytest.mark.unit

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.schedules.agenda import Agenda
-from quorate.cluster.engine.schedules.firing_decision import decide, fire_times_of, storable
-from quorate.cluster.engine.schedules.schedule_state import Firing, ScheduleState
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, confirm, fire
+from quorate.cluster.node.schedules.agenda import Agenda
+from quorate.cluster.node.schedules.firing_decision import decide, fire_times_of, storable
+from quorate.cluster.node.schedules.schedule_state import Firing, ScheduleState
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, confirm, fire
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine

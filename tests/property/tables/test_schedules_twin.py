@@ -10,8 +10,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.schedules.schedule_state import Firing, ScheduleState, Skipped
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, confirm, fire, pause, remove, resume, run
+from quorate.cluster.node.schedules.schedule_state import Firing, ScheduleState, Skipped
+from quorate.cluster.node.schedules.schedules_table import (
+    SchedulesTable,
+    add,
+    confirm,
+    fire,
+    pause,
+    remove,
+    resume,
+    run,
+)
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Context
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry

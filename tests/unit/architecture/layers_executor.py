@@ -7,7 +7,7 @@ from __future__ import annotations
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     # Values: tasks and their outcomes, errors, what a handler gets as its context.
-    ("executor/histogram.py", "executor/system/loopback.py", "executor/traces.py"),
+    ("executor/annotations.py", "executor/histogram.py", "executor/system/loopback.py", "executor/traces.py"),
     (
         "executor/task.py",
         "executor/errors.py",
@@ -16,11 +16,11 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/system/control_groups.py",
         "executor/system/linux_calls.py",
         "executor/encoding/fields.py",
-        "executor/encoding/plain_values.py",
         "executor/text/printable.py",
         "executor/text/text_files.py",
         "executor/waiting.py",
     ),
+    ("executor/encoding/plain_values.py",),
     ("executor/stats.py", "executor/encoding/time_zones.py", "executor/typed_values/"),
     # Arguments as bytes, retries, checks of effects, decisions with their reasons.
     (

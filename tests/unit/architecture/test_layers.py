@@ -52,6 +52,11 @@ def test_there_are_no_import_cycles() -> None:
 CORES = [file for file in INSIDE if file.startswith(TABLES[file.split("/")[0]].CORES)]
 
 
+def test_every_entry_names_existing_files() -> None:
+    entries = [entry for table in TABLES.values() for layer in (*table.LAYERS, table.CORES) for entry in layer]
+    assert [entry for entry in entries if not any(file.startswith(entry) for file in FILES)] == []
+
+
 @pytest.mark.parametrize("file", CORES)
 def test_a_core_has_no_clock_randomness_or_io(file: str) -> None:
     """This includes everything that it imports."""

@@ -16,7 +16,7 @@ HOMES = {  # library -> the files, or folders, that may import it
         "consensus/transport/certificates.py",
         "executor/plugins/trust.py",
     ),
-    "cronsim": ("cluster/engine/schedules/fire_times.py",),
+    "cronsim": ("cluster/node/schedules/fire_times.py",),
     "grpc": ("cluster/rpc/", "cluster/server/", "executor/rpc/", "executor/remote_workers/"),
     "django": ("cluster/outbox/django_app/", "cluster/django_tasks/"),
     "httptools": ("executor/handlers/http_connection.py",),

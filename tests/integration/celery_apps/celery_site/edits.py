@@ -111,6 +111,21 @@ def in_memory_cluster() -> None:
         assert not rows.get(name="started").enabled
         assert scheduled().keys() == {"django-celery-beat", "db:nightly"}
 
+        # A row keeps Celery's meaning of the two day fields.
+        second_tuesday = crontab(0, 9, day_of_week="tue", day_of_month="8-14")
+        app.conf.beat_schedule = {"patch": {"task": "record", "schedule": second_tuesday, "args": ["patch"]}}
+        app.sync_schedules()
+        after(5)
+        assert scheduled()["db:patch"].cron == second_tuesday.text
+
+        # Further keys of an entry go to its row.
+        app.conf.beat_schedule = {
+            "off": {"task": "record", "schedule": 10, "args": ["off"], "enabled": False},
+            "single": {"task": "record", "schedule": 10, "args": ["single"], "one_off": True},
+        }
+        app.sync_schedules()
+        assert [run for run in after(60) if run in ("off", "single")] == ["single"]
+
 
 def real_cluster() -> None:
     app.sync_schedules()

@@ -1,6 +1,8 @@
+import threading
+
 import pytest
 
-from quorate.celery import Celery
+from quorate.celery import Celery, SoftTimeLimitExceeded
 from quorate.cluster.celery.loading.task_options import handler_options
 
 pytestmark = pytest.mark.unit
@@ -15,3 +17,15 @@ def test_retry_kwargs_limit_the_retries_after_a_soft_time_limit(max_retries: int
 
     options, _ = handler_options(slow, app.conf.known)
     assert [rule.max_attempts for rule in options["retry"].on.values()] == [attempts]
+
+
+@pytest.mark.parametrize(("option", "is_exception"), [("soft_time_limit", True), ("time_limit", False)])
+def test_only_the_soft_time_limit_is_an_ordinary_exception(option: str, is_exception: bool) -> None:
+    @Celery("limits").task(**{option: 0.05})
+    def endless() -> None:
+        threading.Event().wait()
+
+    error = endless.apply().result
+    assert isinstance(error, SoftTimeLimitExceeded)
+    assert isinstance(error, Exception) is is_exception
+    assert str(error).endswith(f"ran longer than its {option} of 0.05")

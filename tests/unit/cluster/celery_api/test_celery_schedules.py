@@ -12,8 +12,8 @@ from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
 from quorate import Refused
-from quorate.celery import Celery, crontab
-from quorate.cluster.engine.schedules.fire_times import FireTimes
+from quorate.celery import Celery, CeleryDifference, crontab
+from quorate.cluster.node.schedules.fire_times import FireTimes
 from quorate.testing import MemoryClient
 
 pytestmark = pytest.mark.unit
@@ -46,13 +46,16 @@ def due_there(schedule: Any, moment: datetime) -> bool:
 
 @given(st.fixed_dictionaries({}, optional={name: spec(*span) for name, span in FIELDS.items()}))
 @example({"minute": 0, "hour": 0})
+@example({"minute": 0, "hour": 9, "day_of_week": "tue", "day_of_month": "8-14"})
+@example({"minute": 0, "hour": 9, "day_of_week": "fri", "day_of_month": 13})
+@example({"minute": 0, "hour": 9, "day_of_week": "mon-sat", "day_of_month": "10,25-31"})
 def test_a_crontab_is_due_when_it_is_there(fields: dict[str, Any]) -> None:
     try:
         reference = theirs(**fields)
     except ValueError:  # never due
         return
     has_days = len(reference.day_of_month) < 31 and len(reference.day_of_week) < 7
-    assume(not has_days or 1 in reference.day_of_month or 0 in reference.day_of_week)  # cron cannot say the others
+    assume(not (has_days and 2 <= min(reference.day_of_month) <= 7 and 0 not in reference.day_of_week))  # refused
     ours = crontab(**fields)
     expected = {name: getattr(reference, name) for name in FIELDS}
     just_before = round(START.timestamp() * 1000) - 1
@@ -92,10 +95,16 @@ def test_wrong_ones_are_refused_by_name() -> None:
         ({"minute": 60}, r"minute=.*0 to 59"),
         ({"hour": "x"}, r"hour='x'"),
         ({"day_of_month": "*/0"}, "day_of_month"),
-        ({"day_of_month": 13, "day_of_week": 5}, "must both match"),
     ):
         with pytest.raises(Refused, match=said):
             crontab(**fields)
+
+
+def test_days_that_cron_cannot_express_are_refused_only_when_they_are_scheduled(quorate_client: MemoryClient) -> None:
+    app = made_app()
+    app.conf.beat_schedule = {"vote": {"task": "beat.report", "schedule": crontab(day_of_month="2-8", day_of_week=2)}}
+    with pytest.raises(Refused, match="must both match"):
+        app.sync_schedules()
 
 
 def made_app(name: str = "beat") -> Any:
@@ -192,3 +201,10 @@ def test_a_process_without_the_alias_does_not_remove_the_schedules_of_the_databa
     with pytest.raises(Refused, match="QUORATE_CELERY_ALIAS=1"):
         app.sync_schedules()
     assert len(quorate_client.schedules.list()) == 1
+
+
+def test_a_disabled_entry_is_not_scheduled_and_other_keys_warn(quorate_client: MemoryClient) -> None:
+    app, entry = made_app(), {"task": "beat.report", "schedule": 60, "args": ["x"]}
+    app.conf.beat_schedule = {"off": entry | {"enabled": False}, "once": entry | {"one_off": True}}
+    with pytest.warns(CeleryDifference, match="the key 'one_off' is ignored"):
+        assert app.sync_schedules().changed == ["celery:beat:once"]

@@ -9,6 +9,8 @@ from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
 
 from quorate import Refused, TaskDead, handler
 from quorate.celery import Celery, CeleryDifference, Task
@@ -69,6 +71,38 @@ def test_ordinary_calls_and_results_are_stored_as_in_0_2_0(client: MemoryClient)
 def test_a_result_that_looks_like_a_stored_state_is_returned_as_it_is(client: MemoryClient) -> None:
     value = {"celery:state": "FAILURE", "value": 1}
     assert echo.delay(value).get() == value
+
+
+TAG_PARTS = st.sampled_from(["int", "escaped", "time", "ff", "09:00", "SUCCESS", 2**70, datetime(2026, 1, 1)])
+LOOKALIKES = st.recursive(
+    TAG_PARTS,
+    lambda parts: (
+        st.lists(parts, max_size=2)
+        | st.fixed_dictionaries({"celery:type": TAG_PARTS, "value": parts})
+        | st.fixed_dictionaries({"celery:state": TAG_PARTS, "value": parts})
+    ),
+)
+
+
+@given(LOOKALIKES)
+@example([{"celery:type": "int", "value": "ff"}, 2**70])
+@example({"celery:type": "escaped", "value": [["a", 2**70]]})
+def test_a_value_that_looks_like_a_tag_arrives_unchanged(value: object) -> None:
+    with in_memory(at_once=True):
+        assert echo.delay(value).get() == value
+
+
+def test_a_lookalike_is_escaped_only_next_to_a_tag(client: MemoryClient) -> None:
+    lookalike = {"celery:type": "int", "value": "ff"}
+    assert echo.delay(lookalike).handle.result() == lookalike
+    assert (client.submitted[0].args, client.submitted[0].kwargs) == ((lookalike,), {})
+    echo.delay([lookalike, 2**70])
+    assert client.submitted[1].kwargs["celery:retries"] == [0]  # a worker of 0.3 fails when it adds this to a number
+
+
+def test_a_reserved_keyword_is_refused(client: MemoryClient) -> None:
+    with pytest.raises(Refused, match="'celery:tagged' is reserved"):
+        app.send_task(echo.name, [1], {"celery:tagged": True})
 
 
 def test_keys_are_kept_if_the_serializer_is_not_json(client: MemoryClient) -> None:

@@ -100,6 +100,26 @@ def test_a_good_history_breaks_no_promise() -> None:
     }
 
 
+@pytest.mark.parametrize(
+    ("task_type", "effect_keys", "violated"),
+    [
+        (TaskType.BATCHED, [50, 50], ["batched exactly-once tasks have one effect"]),
+        (TaskType.REMOTE, [50, 50], ["remote exactly-once tasks have one effect"]),
+        (TaskType.RETRIED, [51], []),
+        (TaskType.RETRIED, [50, 51], ["a dead task and its retries have one effect"]),
+        (TaskType.RETRIED, [], ["a dead task and its retries have one effect"]),
+    ],
+)
+def test_batched_remote_and_retried_tasks_must_take_effect_once(task_type, effect_keys, violated) -> None:
+    history = replace(
+        GOOD,
+        accepted=[*GOOD.accepted, accepted(50, task_type)],
+        effects=[*GOOD.effects, *(effect(key, task_type, number=50) for key in effect_keys)],
+        states={**GOOD.states, 50: TaskState.DEAD if task_type is TaskType.RETRIED else TaskState.DONE},
+    )
+    assert [name for name, found in check_invariants(history).items() if found] == violated
+
+
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
     [lost] = check_invariants(replace(GOOD, user_effect_counts={8: 1}))[USER_HANDLER_INVARIANT]
     assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.message

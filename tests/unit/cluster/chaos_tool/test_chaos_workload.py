@@ -23,7 +23,10 @@ def test_a_seed_gives_the_same_tasks_of_every_kind() -> None:
     drawn = [draw_task(7, number, EFFECTS, "mail") for number in range(1, 400)]
     assert drawn == [draw_task(7, number, EFFECTS, "mail") for number in range(1, 400)]
     assert {task_type for task_type, _ in drawn} == set(TaskType) - {TaskType.SCHEDULED, TaskType.OUTBOX}
-    assert all(task.handler in ("mail", "chaos_special") or hasattr(handlers, task.handler) for _, task in drawn)
+    assert all(
+        task.handler in ("mail", "chaos_special", "chaos_remote") or hasattr(handlers, task.handler)
+        for _, task in drawn
+    )
     assert all((task.delay_s > 0) == (task_type in (TaskType.DELAYED, TaskType.CANCELLED)) for task_type, task in drawn)
     values = [task.unique for task_type, task in drawn if task_type is TaskType.UNIQUE]
     assert 1 < len(set(values)) < len(values)

@@ -14,13 +14,13 @@ from typer.testing import CliRunner
 from quorate.cluster.cli.main import app
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY
-from quorate.cluster.engine.schedules.firing_task import task_of
-from quorate.cluster.engine.schedules.schedule_state import Firing, Skipped
-from quorate.cluster.engine.tables.operator_rules import NO_RULES
-from quorate.cluster.engine.tables.schedules import SchedulesTable, confirm, fire
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.delays.schedules import Schedules
+from quorate.cluster.node.limits.operator_rules import NO_RULES
+from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.schedules.firing_task import task_of
+from quorate.cluster.node.schedules.schedule_state import Firing, Skipped
+from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable, confirm, fire
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused
@@ -220,7 +220,7 @@ def test_the_handler_is_told_the_fire_time_if_it_wants(node: Node, address: str)
 
 
 def test_many_schedules_come_in_pages(node: Node, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.cluster.engine.schedules.schedule_page.PAGE_SCHEDULES", 3)
+    monkeypatch.setattr("quorate.cluster.node.schedules.schedule_page.PAGE_SCHEDULES", 3)
     with Client(address) as client:
         for number in range(7):
             client.schedules.add(f"s{number}", "report", every_s=60.0)

@@ -7,7 +7,7 @@ import pytest
 from quorate.cluster.client.conversation import PAUSE_MAX_S, STARTING_S, Ask, Conversation, Pause
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
-from quorate.cluster.values.errors import NobodyThere, Unavailable
+from quorate.cluster.values.errors import NobodyThere, Unavailable, WaitTimeout
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted
 
 pytestmark = pytest.mark.unit
@@ -147,3 +147,11 @@ def test_who_waits_at_a_node_that_hears_of_no_end_asks_the_next() -> None:
     assert isinstance(first, Ask)
     assert isinstance(again, Ask)
     assert (first.address, again.address) == ("a:1", "b:1")
+
+
+@pytest.mark.parametrize(("count", "text"), [(1000, "^1 of 1000 tasks"), (1500, "^up to 501 of 1500 tasks")])
+def test_a_timeout_says_if_some_tasks_were_not_checked(count: int, text: str) -> None:
+    steps = Conversation(["a:1"], keys_block=1, clock=lambda: 0.0).wait(range(1, count + 1), 0.0)
+    next(steps)
+    with pytest.raises(WaitTimeout, match=text):
+        steps.send(pb.WaitResponse(open_keys=[7]))

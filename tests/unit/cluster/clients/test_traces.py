@@ -18,9 +18,6 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 
 from quorate import AsyncClient, Client, Context, Refused, handler
-from quorate.cluster.engine.life.events import RecordsArrived
-from quorate.cluster.engine.life.fast_path import FastPath
-from quorate.cluster.engine.life.fast_path_events import Delivered, Run
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.formats.envelope import TRACE, Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.refusals import encode_new_task
@@ -78,24 +75,15 @@ def test_options_beside_it_keep_theirs() -> None:
 
 def test_among_records_without_one_each_run_has_its_own() -> None:
     records = [record(), record(trace=SOUND), record(), record(trace="no trace")]
-    events = World().events(*enumerate(records, 6))
-    flow = FastPath()
-    runs = [run for event in events if isinstance(event, Delivered) for run in flow.handle(event)]
-    assert [[(task.key, task.trace) for task in run.tasks] for run in runs if isinstance(run, Run)] == [
-        [(6, ""), (7, SOUND), (8, ""), (9, "")]
-    ]
+    found = World().records(*enumerate(records, 6))
+    assert [(one.task.key, one.task.trace) for one in found] == [(6, ""), (7, SOUND), (8, ""), (9, "")]
 
 
 def test_a_claimed_task_has_it_too() -> None:
     world = World()
     world.handlers["pay"] = Handler(name="pay", guarantee=Guarantee.AT_MOST_ONCE)
     pay = encode_envelope(Envelope(handler="pay", arguments=b"a", options={TRACE: SOUND}))
-    events = world.events((7, pay), (8, record(trace=SOUND)))
-    delivered, arrived = events
-    assert isinstance(delivered, Delivered)
-    assert isinstance(arrived, RecordsArrived)
-    assert delivered.traces == {8: SOUND}
-    assert [one.task.trace for one in arrived.records] == [SOUND]
+    assert [(one.needs_claim, one.task.trace) for one in world.records((7, pay))] == [(True, SOUND)]
 
 
 def test_a_remote_worker_is_told() -> None:

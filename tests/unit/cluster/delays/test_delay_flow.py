@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.delay.delay_flow import DelayFlow, Routes
-from quorate.cluster.engine.delay.delay_instructions import Move, Pause, Resume, TierPartition, TierRecord
 from quorate.cluster.kafka.consuming.truncation import TruncationDetector
+from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
+from quorate.cluster.node.delays.delay_instructions import Move, Pause, Resume, TierPartition, TierRecord
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed, replacement_of
 from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.queues import QueueId
 
@@ -107,6 +107,14 @@ def test_a_log_is_shorter_when_a_later_leader_gives_an_offset_again() -> None:
     assert not watch.is_truncated(place, 2, None)
 
 
+def test_a_return_to_offset_zero_shows_a_new_topic_unless_it_was_requested() -> None:
+    watch, place = TruncationDetector(), ("q.delay.near", 0)
+    assert not any(watch.is_truncated(place, offset, 3) for offset in range(10))
+    assert [watch.is_truncated(place, offset, 0) for offset in range(3)] == [True, False, False]
+    watch.sought(place, 0)
+    assert not watch.is_truncated(place, 0, 0)
+
+
 def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires() -> None:
     places = Routes(
         tasks="tasks",
@@ -125,3 +133,24 @@ def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires()
     assert isinstance(move, Move)
     assert [step.offset for step in move.records] == [1]
     assert flow.to_commit() == [(spot, 1)]
+
+
+def test_the_due_tasks_of_a_handler_that_fills_an_index_wait_another_minute() -> None:
+    routes = Routes(
+        tasks="tasks",
+        queue=lambda delayed: QueueId(delayed.value.decode(), priority=delayed.queue),
+        tier=str,
+        local_capacity=lambda queue, wanted: 0,
+        dead=lambda reason, value: ("", b""),
+        is_refused=lambda handler: handler == "reminder",
+    )
+    flow, spot = DelayFlow(routes, executed=lambda keys: [False] * len(keys)), TierPartition("near", 0, 1)
+    flow.assigned(spot, None, NOW_MS)
+    values = [encode_delayed(Delayed(NOW_MS, "low", handler)) for handler in (b"reminder", b"mail")]
+    flow.read(spot, [TierRecord(at, NOW_MS, encode_key(at + 1), value) for at, value in enumerate(values)], NOW_MS)
+    postponed, moved = flow.tick(NOW_MS)
+    assert (postponed.topic, moved.topic) == ("60", "tasks")
+    assert [decode_delayed(each.value) for each in postponed.records] == [Delayed(NOW_MS + 60_000, "low", b"reminder")]
+    assert flow.to_commit() in ([], [(spot, 0)])
+    flow.moves_acked([*postponed.records, *moved.records])
+    assert flow.to_commit() == [(spot, 2)]

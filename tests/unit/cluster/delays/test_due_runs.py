@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.delay.delay_instructions import MovingRecord, TierPartition
-from quorate.cluster.engine.delay.due_runs import GIVEN_UP_AFTER_S, SHARED_S, DueRuns
+from quorate.cluster.node.delays.delay_instructions import MovingRecord, TierPartition
+from quorate.cluster.node.delays.due_runs import GIVEN_UP_AFTER_S, SHARED_S, DueRuns
 from quorate.cluster.values.log.queues import QueueId
 
 pytestmark = pytest.mark.unit

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from quorate.cluster.engine.schedules.fire_times import FireTimes, ScheduleError
+from quorate.cluster.node.schedules.fire_times import FireTimes, ScheduleError
 
 pytestmark = pytest.mark.unit
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.delay.key_index import CHUNK_RECORDS, NEAR_RECORDS, KeyIndex, Span
+from quorate.cluster.node.delays.key_index import CHUNK_RECORDS, NEAR_RECORDS, KeyIndex, Span
 
 pytestmark = pytest.mark.unit
 

@@ -8,16 +8,9 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.schedules.agenda import Agenda
-from quorate.cluster.engine.schedules.firing_decision import (
-    Decision,
-    decide,
-    due_ms,
-    fire_times_of,
-    jitter_ms,
-    storable,
-)
-from quorate.cluster.engine.schedules.schedule_state import OPEN_MAX, Firing, ScheduleState, Skipped
+from quorate.cluster.node.schedules.agenda import Agenda
+from quorate.cluster.node.schedules.firing_decision import Decision, decide, due_ms, fire_times_of, jitter_ms, storable
+from quorate.cluster.node.schedules.schedule_state import OPEN_MAX, Firing, ScheduleState, Skipped
 from quorate.cluster.values.schedule import Schedule
 
 pytestmark = pytest.mark.unit

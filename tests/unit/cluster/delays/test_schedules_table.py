@@ -6,13 +6,25 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from pydantic import BaseModel
 
-from quorate.cluster.engine.schedules.schedule_state import Firing, read_schedule, schedule_row
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, confirm, fire, pause, remove, resume, run
+from quorate.cluster.node.schedules.schedule_state import Firing, read_schedule, schedule_row
+from quorate.cluster.node.schedules.schedules_table import (
+    SchedulesTable,
+    add,
+    confirm,
+    fire,
+    pause,
+    remove,
+    resume,
+    run,
+)
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
+from quorate.executor import encode_arguments
+from quorate.executor.encoding.time_zones import without_repairs
 
 pytestmark = pytest.mark.unit
 
@@ -53,6 +65,16 @@ def decided_through_ms(table: Table) -> int:
     state = table.get("s")
     assert state is not None
     return state.decided_through_ms
+
+
+def test_a_schedule_of_release_0_3_is_the_same_with_the_repairs_of_its_models(table: Table) -> None:
+    class Patch(BaseModel):
+        email: str | None = None
+
+    new = replace(HOURLY, name="patch", arguments=encode_arguments([Patch()], {}))
+    assert table.do(add(replace(new, arguments=without_repairs(new.arguments)), "you", is_replacing=False)) is True
+    assert table.do(add(new, "you", is_replacing=False)) is False
+    assert table.do(add(new, "you", is_replacing=True)) is True
 
 
 def test_the_same_content_is_the_same_schedule_and_other_content_needs_a_word(table: Table) -> None:

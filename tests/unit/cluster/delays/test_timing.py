@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from quorate.cluster.engine.delay.clock_watch import ClockWatch
+from quorate.cluster.node.delays.clock_watch import ClockWatch
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed
 from quorate.cluster.values.log.delay_tiers import DUE_MAX_S

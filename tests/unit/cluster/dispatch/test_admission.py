@@ -6,8 +6,8 @@ from collections.abc import Collection, Sequence
 
 import pytest
 
-from quorate.cluster.engine.load.admission import Admission
-from quorate.cluster.engine.load.backlog_counts import FALLBACK_MS, BacklogCounter, ClusterBacklog, LaneLoad, NodeLoad
+from quorate.cluster.node.load.backlog_counts import FALLBACK_MS, BacklogCounter, ClusterBacklog, LaneLoad, NodeLoad
+from quorate.cluster.node.submitting.admission import Admission
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, INDEX_BYTES_PER_TASK, IndexSummary, QueueCount
 
 pytestmark = pytest.mark.unit

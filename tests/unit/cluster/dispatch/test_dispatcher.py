@@ -8,9 +8,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from quorate.cluster.engine.dispatch.dispatcher import LOWER_SHARE, Dispatcher
+from quorate.cluster.node.dispatch.dispatcher import LOWER_SHARE, Dispatcher
+from quorate.cluster.node.dispatch.instructions import Deliver
+from quorate.cluster.values.log.log_events import Reread
 from quorate.cluster.values.log.queues import QueueId
-from tests.dispatch.workers import Capacity
+from tests.dispatch.one_node import Capacity, OneNode, only
 
 pytestmark = pytest.mark.unit
 
@@ -112,3 +114,67 @@ def test_pruning_forgets_queues_without_tasks() -> None:
     assert serve(dispatcher, 4) == {B: 4}
     dispatcher.prune(lambda _: False)
     assert not dispatcher
+
+
+@pytest.mark.parametrize("field", ["handler", "kind", "tenant"])
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_filling_a_slot_looks_at_a_bounded_number_of_queues(field: str, is_blocked: bool) -> None:
+    class Name(str):
+        lookups = 0
+
+        def __hash__(self) -> int:
+            Name.lookups += 1
+            return super().__hash__()
+
+    class Folding(Timed):
+        def queue_kind(self, handler: str, kind: str) -> str:
+            return ""
+
+    def lookups(count: int) -> int:
+        dispatcher = awake(*(QueueId(Name("a"))._replace(**{field: Name(number)}) for number in range(count)))
+        for _ in range(3):
+            Name.lookups = 0
+            dispatcher.run(slots := Folding(1, {}), lambda _: not is_blocked, lambda _, wanted: wanted)
+            assert slots.free == is_blocked
+        return Name.lookups
+
+    assert lookups(2000) == lookups(200)
+
+
+def test_a_queue_behind_many_blocked_ones_starts_as_soon_as_it_is_woken() -> None:
+    blocked = {QueueId(str(number)) for number in range(500)}
+    dispatcher = awake(*blocked)
+    serve(dispatcher, 1, blocked=blocked)
+    dispatcher.wake(A)
+    assert serve(dispatcher, 1, blocked=blocked) == {A: 1}
+
+
+def test_a_handler_with_large_arguments_leaves_half_of_the_bytes_in_flight_to_the_others() -> None:
+    node = OneNode(cache_bytes=8 << 20)
+    node.submit(A, 40, size=100_000)
+    node.submit(B, 5)
+
+    def dispatch() -> Counter[str]:
+        found = only(
+            Deliver, node.queues.dispatch(Capacity(100), 2_000_000 - sum(node.state.held_bytes.values()), *node.time)
+        )
+        return Counter(each.records.origin.queue.handler for each in found for _ in each.records.offsets)
+
+    assert dispatch() == {"a": 10, "b": 5}
+    node.state.held_bytes["a"] = 1_000_000
+    node.submit(B, 5)
+    assert dispatch() == {"b": 5}
+    node.state.held_bytes["a"] = 0
+    assert dispatch() == {"a": 10}
+
+
+def test_a_handler_with_many_uncached_tenants_does_not_delay_the_rereads_of_another() -> None:
+    node = OneNode(cache_bytes=0)
+    for number in range(100):
+        node.submit(A._replace(tenant=str(number)))
+    node.submit(B._replace(kind="paused"))
+    node.state.paused_kinds.add("paused")
+    assert not node.dispatch(1)
+    node.state.paused_kinds.clear()
+    assert not node.dispatch(1)
+    assert 100 in [request.first for request in only(Reread, node.run(0.1))]

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.load.fair_shares import LocalUsage, divide_fairly, plan_share
+from quorate.cluster.node.limits.fair_shares import LocalUsage, divide_fairly, plan_share
 from quorate.consensus import Share, ShareRow, operations
 from tests.ledger_driver import Driver
 

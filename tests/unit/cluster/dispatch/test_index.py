@@ -7,9 +7,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from quorate.cluster.engine.dispatch.index import Index
-from quorate.cluster.engine.dispatch.instructions import Deliver, Vanished
-from quorate.cluster.engine.dispatch.partition import CHECKPOINT_EVERY_S
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.instructions import Deliver, Vanished
+from quorate.cluster.node.dispatch.partition import CHECKPOINT_EVERY_S
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Progress, Reread, Scanned
@@ -87,12 +87,8 @@ class IndexAndTwin(RuleBasedStateMachine):
         partition = self.index.partitions[PARTITION.assignment]
         opened = Opened(PARTITION, partition.oldest, partition.position, partition._checkpoint(), True)
         self.index.close(PARTITION.assignment)
-        assert (self.index.cached_bytes, self.index.waiting, self.index.queues, self.index.to_prefetch) == (
-            0,
-            {},
-            {},
-            {},
-        )
+        assert (self.index.cached_bytes, self.index.waiting, self.index.queues) == (0, {}, {})
+        assert not self.index.to_prefetch
         self.index.open(opened, self.now)
         self.waiting, self.taken = self.waiting | self.taken, {}
 

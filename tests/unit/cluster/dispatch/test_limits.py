@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.tables import legacy_limits
-from quorate.cluster.engine.tables.drains import drained_nodes
-from quorate.cluster.engine.tables.limit_commands import (
+from quorate.cluster.node.limits import legacy_limits
+from quorate.cluster.node.limits.drains import drained_nodes
+from quorate.cluster.node.limits.limit_commands import (
     NAME_CHARACTERS_MAX,
     OPCODE,
     Change,
@@ -18,10 +18,10 @@ from quorate.cluster.engine.tables.limit_commands import (
     command,
     parse_change,
 )
-from quorate.cluster.engine.tables.limits import HISTORY_MAX, SUBJECTS_MAX, LimitsTable
-from quorate.cluster.engine.tables.renames import renames_of
-from quorate.cluster.engine.tables.totals import tenants_of, totals_of
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.limits.limits_table import HISTORY_MAX, SUBJECTS_MAX, LimitsTable
+from quorate.cluster.node.limits.renames import renames_of
+from quorate.cluster.node.limits.totals import tenants_of, totals_of
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Executor, Lane
 

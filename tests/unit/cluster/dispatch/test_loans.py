@@ -10,8 +10,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.dispatch.instructions import Deliver, Instruction, Send
-from quorate.cluster.engine.dispatch.loan_messages import (
+from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Send
+from quorate.cluster.node.dispatch.loan_messages import (
     SILENCE_S,
     Ask,
     Holding,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
+from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
 
 pytestmark = pytest.mark.unit
 

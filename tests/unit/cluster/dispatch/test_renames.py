@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.dispatch.renamed_task import renamed
-from quorate.cluster.engine.life.retry_record import PRIOR_GUARANTEE
-from quorate.cluster.engine.outcomes.dead_search import retry_of_dead
-from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb, parse_change
-from quorate.cluster.engine.tables.limits import LimitsState, changed
-from quorate.cluster.engine.tables.operator_rules import NO_RULES, OperatorRules
-from quorate.cluster.engine.tables.renames import Rename, new_name, rename_refusal, renames_of
+from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
+from quorate.cluster.node.dispatch.renamed_task import renamed
+from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb, parse_change
+from quorate.cluster.node.limits.limits_table import LimitsState, changed
+from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
+from quorate.cluster.node.limits.renames import Rename, new_name, rename_refusal, renames_of
+from quorate.cluster.node.retries.retry_record import PRIOR_GUARANTEE
 from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope, decode_envelope
 
 pytestmark = pytest.mark.unit

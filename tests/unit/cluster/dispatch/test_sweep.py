@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.dispatch.instructions import Copy, Deliver, Discard
-from quorate.cluster.engine.tables.operator_rules import OperatorRules
-from quorate.cluster.engine.tables.renames import Rename
+from quorate.cluster.node.dispatch.instructions import Copy, Deliver, Discard
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.formats.log_record import decode_logged
 from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
@@ -92,6 +92,20 @@ def test_the_original_of_a_renamed_task_stays_until_its_copy_is_stored() -> None
     assert {each.offset for each in only(Progress, instructions)} <= {0}
     node.queues.copied(copy, [0])
     assert only(Progress, node.run(0.3))[-1].offset == 1
+
+
+def test_a_copy_that_kafka_refuses_does_not_stop_later_sweeps_and_ends_with_its_task() -> None:
+    node = OneNode()
+    node.submit(A)
+    node.state.rules = OperatorRules(renames={"a": Rename("a", "c")})
+    [refused] = only(Copy, node.run(10))
+    node.submit(B._replace(expires=True), expires_ms=15_000)
+    later = node.run(20)
+    assert [each.outcome for each in only(Discard, later)] == ["expired"]
+    assert not only(Copy, later)
+    assert node.queues.needs_copy(refused, 0)
+    node.queues.complete(refused.origin, refused.offsets)
+    assert not node.queues.needs_copy(refused, 0)
 
 
 @pytest.mark.parametrize(("live", "finished", "copies"), [(1, 20, 1), (24, 20, 0), (1, 4, 0)])

@@ -7,6 +7,7 @@ import sqlite3
 from contextlib import closing
 from itertools import islice
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,14 +16,18 @@ from hypothesis import strategies as st
 
 from quorate import Refused, RetryLater, TaskState, handler, new_task, testing
 from quorate.cluster.cli.submitting.task_file import BATCH_TASKS, TaskFile
-from quorate.cluster.engine.tables import task_order
-from quorate.cluster.engine.tables.key_list import KeyList
-from quorate.cluster.engine.tables.order_upkeep import SKIP_AFTER_S, OrderUpkeep
-from quorate.cluster.engine.tables.task_order import OrderTable, append, confirm, remove, skip
+from quorate.cluster.node.dispatch.instructions import Deliver, Propose
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.ordering import task_order
+from quorate.cluster.node.ordering.key_list import KeyList
+from quorate.cluster.node.ordering.order_upkeep import SKIP_AFTER_S, OrderUpkeep
+from quorate.cluster.node.ordering.task_order import OrderTable, append, confirm, remove, skip
+from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
 from quorate.outbox import Outbox
+from tests.dispatch.one_node import OneNode, only
 
 pytestmark = pytest.mark.unit
 
@@ -100,6 +105,30 @@ def test_a_submit_keeps_its_position_while_it_is_repeated_and_is_skipped_afterwa
     assert list(ledger.table.keys_of(7)) == [2]
     ledger.apply(confirm([(7, 1)]))
     assert list(ledger.table.keys_of(7)) == [2, 1]
+
+
+@pytest.mark.parametrize("replica_lag_s", [0.0, 10.0])
+def test_the_owner_confirms_stored_keys_of_a_paused_handler_before_they_are_skipped(replica_lag_s: float) -> None:
+    node = OneNode()
+    node.state.rules = OperatorRules(paused={"step"})
+    context = SimpleNamespace(executed=node.ledger.machine.executed)
+    node.submit(QueueId("step", ordered=True), 2, order=7)
+    node.run(replica_lag_s)
+    node.state.orders.apply(append([(7, 1), (7, 2), (7, 3)]), context)  # Kafka has no record of key 3
+    [first, *_] = only(Propose, node.run(3.0))
+    node.state.orders.apply(first.command, context)
+    assert list(node.state.orders.keys_of(7)) == [1, 2, -3]
+    assert only(Propose, node.run(3.0)) == []
+
+
+def test_a_waiting_task_starts_when_its_lost_predecessor_is_removed() -> None:
+    node = OneNode()
+    context = SimpleNamespace(executed=node.ledger.machine.executed)
+    node.state.orders.apply(confirm([(7, 99), (7, 1)]), context)  # Kafka has no record of key 99
+    node.submit(QueueId("step", ordered=True), order=7)
+    assert not only(Deliver, node.dispatch(1) + node.run(3.0))
+    node.state.orders.apply(remove([(7, 99)]), context)
+    assert only(Deliver, node.run(1.0) + node.dispatch(1))
 
 
 def test_finished_orders_leave_the_table() -> None:

@@ -2,9 +2,18 @@
 
 from __future__ import annotations
 
+from statistics import fmean
+
 import pytest
 
-from quorate.cluster.engine.dispatch.tenant_limits import SUBJECTS_MAX, TURN_S, TenantLimits, subject_of
+from quorate.cluster.node.limits.tenant_limits import (
+    CLUSTER_SUBJECTS_MAX,
+    SUBJECTS_MAX,
+    TURN_S,
+    TenantLimits,
+    subject_of,
+    subjects_allowed,
+)
 from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Share, ShareRow, operations
 from tests.ledger_driver import Driver
@@ -116,3 +125,22 @@ def test_a_tenant_whose_limit_is_fully_held_by_another_node_delays_no_other_tena
     ledger.do(operations.share([ShareRow(subject_of(ANN), 2, 1, 2)]), other)
     negotiate()
     assert limits.capacity(ANN, 2, 0.0) == 1
+
+
+def test_nodes_with_many_tenants_all_get_shares_and_leave_room_for_other_limits() -> None:
+    nodes = [(TenantLimits(), dict[str, Share]()) for _ in range(4)]
+    sizes: list[list[int]] = []
+    for step in range(60):
+        now = step * TURN_S / 4
+        for number, (limits, held) in enumerate(nodes[: 3 if step < 10 else 4]):
+            for tenant in range(400):
+                limits.capacity(QueueId("h", tenant=f"{number}/{tenant}"), 1, now)
+            allowed = subjects_allowed(len(held), sum(len(each) for _, each in nodes), len(nodes))
+            _, asked = limits.allot(
+                1, lambda name, held=held: held.get(name, Share(0, 0)), list(held), lambda _: {}, 0, now, allowed
+            )
+            held.clear()
+            held.update({name: Share(one.hold, one.wanted) for name, one in asked.items() if one.hold})
+            assert sum(len(each) for _, each in nodes) <= CLUSTER_SUBJECTS_MAX
+        sizes.append([len(held) for _, held in nodes])
+    assert min(map(fmean, zip(*sizes[20:], strict=True))) > CLUSTER_SUBJECTS_MAX / len(nodes) / 2

@@ -1,8 +1,8 @@
 import msgpack
 import pytest
 
-from quorate.cluster.engine.members.takeover import takeover_refusal, token_of
 from quorate.cluster.node.topics.ledger_rebuild import covering_ranges
+from quorate.cluster.node.topics.takeover import takeover_refusal, token_of
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
 
 PRODUCTION = Owner("3fa85f6457174562", "n1", 5, 0, nodes=("a:1", "b:1", "c:1"))

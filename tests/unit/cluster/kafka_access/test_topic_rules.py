@@ -17,6 +17,7 @@ def test_retention_is_requested_first_and_every_other_setting_alone() -> None:
         KEPT_FOREVER,
         {"min.insync.replicas": "2"},
         {"unclean.leader.election.enable": "false"},
+        {"max.message.bytes": "1000012"},
         {"segment.bytes": "33554432"},
     ]
 
@@ -24,6 +25,16 @@ def test_retention_is_requested_first_and_every_other_setting_alone() -> None:
 @pytest.mark.parametrize(("present", "is_lacking"), [("1", True), ("2", False), ("3", False)])
 def test_more_in_sync_replicas_than_needed_are_left_alone(present: str, is_lacking: bool) -> None:
     assert bool(unmet_settings({"min.insync.replicas": "2"}, {"min.insync.replicas": present})) is is_lacking
+
+
+@pytest.mark.parametrize(("present", "is_lacking"), [("262144", True), ("1048588", False)])
+def test_only_a_size_limit_below_the_largest_batch_is_changed(present: str, is_lacking: bool) -> None:
+    unmet = unmet_settings(wanted_settings("q.results", 1), {"max.message.bytes": present})
+    assert bool(unmet) is is_lacking
+
+
+def test_a_broker_without_the_replication_settings_lacks_nothing() -> None:
+    assert unmet_settings(wanted_settings("q.dead", 3), KEPT_FOREVER) == {}
 
 
 def unapplied(name: str, present: str | None, *, is_final: bool = True) -> list[Unapplied]:

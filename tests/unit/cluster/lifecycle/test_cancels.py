@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.cancels.cancel_answer import (
+from quorate.cluster.node.cancels import cancels_table as cancels
+from quorate.cluster.node.cancels.cancel_answer import (
     LedgerFacts,
     can_mark_cancelled,
     decide_answer,
     unacknowledged_sessions,
 )
-from quorate.cluster.engine.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks, CancelReport, Interrupts
-from quorate.cluster.engine.tables import cancels
-from quorate.cluster.engine.tables.cancels import CancelRequest, CancelsState, CancelsTable, acknowledge, unwanted
+from quorate.cluster.node.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks, CancelReport, Interrupts
+from quorate.cluster.node.cancels.cancels_table import CancelRequest, CancelsState, CancelsTable, acknowledge, unwanted
 from quorate.cluster.values.task import CancelState
 from quorate.consensus import Claim, ClaimState, Outcome
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
@@ -213,6 +213,17 @@ def test_force_is_ordered_of_a_run_that_was_asked_to_stop_before() -> None:
     hands.look(1, {1: False})
     assert hands.look(2, {1: True}) == ([], [1])
     assert hands.look(3, {1: True, 5: False}) == ([], [])
+
+
+@pytest.mark.parametrize("has_seen_the_first", [True, False])
+def test_a_forced_cancellation_does_not_acknowledge_the_earlier_one_of_a_running_task(has_seen_the_first: bool) -> None:
+    tasks = CancelledTasks()
+    for number in (1, 2) if has_seen_the_first else (2,):
+        state = CancelsState(number=number, unwanted={7: CancelRequest(number, is_forced=number == 2)})
+        tasks.update(state, lambda _: {7: True}, now=0.0)
+    assert tasks.report() == CancelReport(0, ())
+    tasks.update(state, lambda _: {7: True}, now=STOP_WAIT_S)
+    assert tasks.report() == CancelReport(2, (7,))
 
 
 def test_under_a_new_session_what_runs_on_is_said_again() -> None:

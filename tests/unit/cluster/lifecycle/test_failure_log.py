@@ -2,7 +2,7 @@ import logging
 
 import pytest
 
-from quorate.cluster.node.flow.failure_log import LINES_PER_SECOND_MAX, FailureLog
+from quorate.cluster.node.retries.failure_log import LINES_PER_SECOND_MAX, FailureLog
 
 pytestmark = pytest.mark.unit
 

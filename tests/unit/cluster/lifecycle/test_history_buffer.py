@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.node.flow.history_buffer import BURST, SAMPLES_PER_SECOND, HistoryBuffer
+from quorate.cluster.node.history.history_buffer import BURST, SAMPLES_PER_SECOND, HistoryBuffer
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.life.retry_record import (
+from quorate.cluster.node.retries.retry_record import (
     ATTEMPTS_KEPT_MAX,
     HEADROOM_BYTES,
     RetryPlanner,
-    deaths_of,
+    Suspicion,
     last_traceback,
     ordinary_failures_of,
+    suspicion_of,
     with_tenant,
 )
 from quorate.cluster.values.errors import RecordError
@@ -166,10 +167,13 @@ def test_a_delayed_task_comes_back() -> None:
 
 def test_a_suspect_keeps_its_node_deaths_until_a_run_ends_in_another_way() -> None:
     desk, record = retrying(Retry()), Envelope(handler="h", arguments=b"")
-    forward = desk.retry(record, "low", attempt=2, after_s=0.0, rule=None, error="died", now_ms=NOW_MS, deaths=2)
+    suspicion = Suspicion(3, 8, 1, has_died_alone=True)
+    forward = desk.retry(
+        record, "low", attempt=2, after_s=0.0, rule=None, error="died", now_ms=NOW_MS, suspicion=suspicion
+    )
     suspect = decode_envelope(decode_delayed(forward.value).value)
-    assert deaths_of(suspect.options) == 2
-    assert deaths_of(again(desk, suspect, "ValueError", 3)[2].options) == 0
+    assert suspicion_of(suspect.options) == suspicion
+    assert suspicion_of(again(desk, suspect, "ValueError", 3)[2].options) == Suspicion()
 
 
 def test_a_retry_keeps_the_tenant_of_its_queue() -> None:

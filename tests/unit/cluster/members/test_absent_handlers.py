@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.node.code.absent_handlers import DAY_S, FILE_NAME, REMEMBERED_DAYS, AbsentHandlers
+from quorate.cluster.node.handlers.absent_handlers import DAY_S, FILE_NAME, REMEMBERED_DAYS, AbsentHandlers
 from quorate.executor import Handler, Source
 from quorate.executor.handlers.source import Kind
 

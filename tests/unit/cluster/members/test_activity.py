@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.engine.members.activity import ClusterSample, activity
+from quorate.cluster.node.monitoring.activity import ClusterSample, activity
 from quorate.cluster.values.views import BacklogView, LanesView, LaneView, NodeView, RunnerView
 
 pytestmark = pytest.mark.unit

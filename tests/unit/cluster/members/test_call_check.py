@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.members.call_check import call_refusal
+from quorate.cluster.node.submitting.call_check import call_refusal
 from quorate.executor.encoding.payload import CallShape
 
 pytestmark = pytest.mark.unit

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from quorate.cluster.engine.members.diagnosis import diagnose
+from quorate.cluster.node.monitoring.diagnosis import diagnose
 from quorate.cluster.values.views import MachineView, NodeView, PeerView
 
 pytestmark = pytest.mark.unit

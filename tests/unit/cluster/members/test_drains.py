@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.tables.drains import drain_refusal, drained_nodes
-from quorate.cluster.engine.tables.limit_commands import parse_change
-from quorate.cluster.engine.tables.limits import LimitsState, changed
+from quorate.cluster.node.limits.drains import drain_refusal, drained_nodes
+from quorate.cluster.node.limits.limit_commands import parse_change
+from quorate.cluster.node.limits.limits_table import LimitsState, changed
 
 pytestmark = pytest.mark.unit
 

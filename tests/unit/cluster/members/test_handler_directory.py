@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
-from quorate.cluster.engine.members.node_news import NodeNews
+from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
+from quorate.cluster.node.members.node_news import NodeNews
 
 pytestmark = pytest.mark.unit
 

@@ -10,10 +10,10 @@ import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
-from quorate.cluster.engine.members.health import health
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.server.api_server import ApiServer
-from quorate.cluster.values.views import NodeView, PeerView
+from quorate.cluster.values.views import NodeView, PeerView, ProblemView
 
 pytestmark = pytest.mark.unit
 
@@ -43,6 +43,14 @@ def test_a_cluster_is_well_when_all_are_ready_one_leads_and_no_key_is_in_doubt()
     found = health([node("a", "b", leads=True), node("b", "a")])
     assert found.is_well
     assert found.sentences == ("2 of 2 nodes are ready; the leader is a",)
+
+
+@pytest.mark.parametrize("is_wrong", [True, False])
+def test_a_problem_is_listed_once_with_the_nodes_that_report_it(is_wrong: bool) -> None:
+    problem = ProblemView(about="Kafka", action="write", reason="X", sentence="cannot write", is_wrong=is_wrong)
+    found = health([replace(one, problems=(problem,)) for one in (node("a", "b", leads=True), node("b", "a"))])
+    assert found.sentences[1:] == ("Kafka: cannot write (reported by a, b)",)
+    assert found.is_well is not is_wrong
 
 
 def test_what_is_not_well_is_said() -> None:

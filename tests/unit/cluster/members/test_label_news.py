@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.engine.tables.label_changes import labels_to_replicate
+from quorate.cluster.node.handlers.label_changes import labels_to_replicate
 from quorate.executor import Label, Lane
 
 pytestmark = pytest.mark.unit

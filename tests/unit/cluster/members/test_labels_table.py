@@ -10,7 +10,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from quorate.cluster.engine.tables.labels import (
+from quorate.cluster.node.handlers.labels_table import (
     OPCODE,
     ROWS_MAX,
     LabelKey,

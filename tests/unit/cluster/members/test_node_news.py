@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from quorate.cluster.engine.load.backlog_counts import LaneLoad
-from quorate.cluster.engine.members.node_news import (
+from quorate.cluster.node.load.backlog_counts import LaneLoad
+from quorate.cluster.node.members.node_news import (
     COUNTS_BYTES_MAX,
     KEYS_MAX,
     PROGRESS_MAX,

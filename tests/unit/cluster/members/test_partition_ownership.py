@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.engine.members.absences import ABSENT_S, STALL_S, Absences
-from quorate.cluster.engine.members.node_grants import GIVE_UP_S, HANDOVER_S
-from quorate.cluster.engine.tables.partitions import NUMBERS_MAX, OPCODE, PartitionsTable, evict_command
+from quorate.cluster.node.partitions.absences import ABSENT_S, STALL_S, Absences
+from quorate.cluster.node.partitions.node_grants import GIVE_UP_S, HANDOVER_S
+from quorate.cluster.node.partitions.partitions_table import NUMBERS_MAX, OPCODE, PartitionsTable, evict_command
 from tests.ledger_driver import Refusal
 from tests.ownership_world import World
 

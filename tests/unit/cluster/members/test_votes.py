@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.members.votes import Change, VoterReplacement, promotion_refusal
+from quorate.cluster.node.members.votes import Change, VoterReplacement, promotion_refusal
 
 pytestmark = pytest.mark.unit
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.outcomes.claim_status import claimed_status
+from quorate.cluster.node.task_status.claim_status import claimed_status
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState
 

@@ -7,8 +7,15 @@ from types import MappingProxyType
 
 import pytest
 
-from quorate.cluster.engine.outcomes.dead_search import HISTORY, DeadSearch, first_offsets
-from quorate.cluster.engine.outcomes.settled_dead import PLACES_MAX, SettledDead
+from quorate.cluster.node.dead_letters.bulk_settlement import HELD_ORDERS_MAX, BulkSettlement, in_order_of_death
+from quorate.cluster.node.dead_letters.dead_search import (
+    HISTORY,
+    RETRIED_KEYS_MAX,
+    DeadSearch,
+    first_offsets,
+    retry_of_dead,
+)
+from quorate.cluster.node.dead_letters.settled_dead import PLACES_MAX, SettledDead
 from quorate.cluster.values.formats.dead_record import (
     Attempt,
     Settlement,
@@ -17,7 +24,15 @@ from quorate.cluster.values.formats.dead_record import (
     encode_dead,
     encode_settlement,
 )
-from quorate.cluster.values.formats.envelope import RETRY_OF, Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import (
+    ORDER,
+    RETRY_OF,
+    Envelope,
+    decode_envelope,
+    encode_envelope,
+    encode_key,
+    retried_keys_of,
+)
 from quorate.cluster.values.log.records import StoredRecord, parse_place
 from quorate.cluster.values.views import AttemptView, DeadFilter
 
@@ -174,3 +189,36 @@ def test_places_of_what_is_no_task_are_bounded() -> None:
         view.add(b"", Settlement(verb=Verb.DISCARD, place=f"0:{offset}", who="", at_ms=0))
     assert not view.has(0, "0:0")
     assert view.has(0, f"0:{PLACES_MAX}")
+
+
+def test_a_retry_of_a_retry_names_the_newest_dead_keys() -> None:
+    task = Envelope(handler="pay", arguments=b"a")
+    for key in range(1, RETRIED_KEYS_MAX + 3):
+        task = decode_envelope(encode_envelope(retry_of_dead(task, key, 0)))
+        assert retried_keys_of(task.options) == tuple(range(key, 0, -1))[:RETRIED_KEYS_MAX]
+
+
+def test_partitions_are_merged_by_time_and_each_keeps_its_own_sequence() -> None:
+    first = [dead(1, 0, at_ms=20), dead(2, 1, at_ms=10), dead(4, 2, at_ms=40)]  # the second node's clock is slow
+    found = search(*first, dead(3, 0, at_ms=30)._replace(partition=2)).found.values()
+    assert [one.view.key for one in in_order_of_death(list(found))] == [1, 2, 3, 4]
+
+
+def test_a_task_that_cannot_be_retried_holds_back_its_order_on_later_pages() -> None:
+    ordered, other, plain = search(dead(1, 0, **{ORDER: 7}), dead(2, 1, **{ORDER: 8}), dead(3, 2)).found.values()
+    bulk = BulkSettlement.from_cursor("", 5)
+    bulk.hold_back_after(ordered)
+    bulk.hold_back_after(plain)
+    bulk = BulkSettlement.from_cursor(bulk.cursor_at("1:1"), 6)
+    assert (bulk.position, bulk.started_ms) == ("1:1", 5)
+    assert [bulk.is_held_back(one) for one in (ordered, other, plain)] == [True, False, False]
+    bulk.held_orders = set(range(100, 100 + HELD_ORDERS_MAX))
+    bulk = BulkSettlement.from_cursor(bulk.cursor_at("1:2"), 7)
+    assert [bulk.is_held_back(one) for one in (ordered, other, plain)] == [True, True, False]
+
+
+def test_a_settlement_counts_even_if_it_is_read_before_its_dead_record() -> None:
+    view = SettledDead()
+    for record in (settlement(1, "1:0"), dead(1, 0), dead(2, 1)):
+        view.add(record.key, decode_dead(record.value))
+    assert (view.has(1, "1:0"), view.unsettled_count(), view.unsettled_keys()) == (True, 1, [2])

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.load.backlog_counts import LaneBacklog
-from quorate.cluster.engine.outcomes.explanation import TaskFacts, explain
-from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb
+from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
+from quorate.cluster.node.load.backlog_counts import LaneBacklog
+from quorate.cluster.node.task_status.explanation import TaskFacts, explain
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
-from quorate.executor import Lane, LaneStatistics, TaskPlace
+from quorate.executor import AdaptiveLimit, Bottleneck, Lane, LaneStatistics, TaskPlace
 from quorate.executor.stats import RunningTask
 
 pytestmark = pytest.mark.unit
@@ -225,6 +225,10 @@ def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
         ({"cluster_limit": 50, "dispatched_count": 2}, "lane-full", "with 8 other tasks"),
         ({"rate_limit": 6}, "handler-limit", "rate limit of 6 per minute"),
         ({"local_handler_load": TaskPlace(handler_running=1, handler_max=1)}, "handler-limit", "`max_running`"),
+        *(
+            ({"local_handler_load": TaskPlace(adaptive_limit=AdaptiveLimit(30, why))}, "handler-limit", words)
+            for why, words in [(Bottleneck.SERVICE, "is saturated"), (Bottleneck.MEMORY, "fill the memory")]
+        ),
         ({"tenant_limit": 3}, "tenant-limit", "limit of 3 per tenant"),
         ({"longest_running": REPORT}, "lane-full", "The longest-running task is report 7"),
     ],

@@ -9,17 +9,14 @@ from typing import Any
 import pytest
 
 from quorate import Refused, RetryLater, TaskState, WaitTimeout, handler
-from quorate.cluster.engine.load.backlog_counts import BacklogCounter, LaneLoad, NodeLoad
-from quorate.cluster.engine.members.node_news import NodeNews, decode_news, encode_news
-from quorate.cluster.engine.outcomes.queue_counts import QueueCounter
-from quorate.cluster.engine.outcomes.queue_messages import (
-    MAGIC,
-    PartitionOffsets,
-    Reply,
-    decode_message,
-    encode_message,
-)
-from quorate.cluster.engine.outcomes.unfinished_pages import (
+from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
+from quorate.cluster.node.limits.limits_table import LimitsState
+from quorate.cluster.node.load.backlog_counts import BacklogCounter, LaneLoad, NodeLoad
+from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
+from quorate.cluster.node.queues.local_tasks import named_partition, partition_name
+from quorate.cluster.node.queues.queue_counts import QueueCounter
+from quorate.cluster.node.queues.queue_messages import MAGIC, PartitionOffsets, Reply, decode_message, encode_message
+from quorate.cluster.node.queues.unfinished_pages import (
     PAGE_BYTES_MAX,
     FirstTasks,
     PartitionRows,
@@ -27,13 +24,10 @@ from quorate.cluster.engine.outcomes.unfinished_pages import (
     merged_page,
     parse_offsets,
 )
-from quorate.cluster.engine.tables.limit_commands import Change, Kind, Subject, Verb
-from quorate.cluster.engine.tables.limits import LimitsState
-from quorate.cluster.node.queues.local_tasks import named_partition, partition_name
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.views import QueueView, UnfinishedView
-from quorate.executor import Context, decode_arguments
+from quorate.executor import AdaptiveLimit, Bottleneck, Context, decode_arguments
 from quorate.testing import MemoryClient
 from tests.unit.cluster.web.sample_metrics import lanes, scraped
 
@@ -71,6 +65,13 @@ def test_lent_and_held_tasks_wait_unless_they_are_running_or_in_doubt() -> None:
     assert (found.waiting, found.running, found.in_doubt, found.since_ms) == (1012, 4, 2, 20)
 
 
+def test_the_work_of_a_queue_leaves_out_its_paused_tasks() -> None:
+    owner = node(0, 7, running={"mail": 3}, run_s={"mail": 2.0})
+    assert queue(owner).work_s == 20
+    assert queue(owner, paused=Subject(Kind.HANDLER, "mail")).work_s == 6
+    assert queue(node(0, 7, handlers=())).work_s == 7, "workers must scale up from zero"
+
+
 def test_a_due_task_that_runs_from_its_delay_tier_does_not_lower_the_waiting_count() -> None:
     found = queue(node(0, 7, running={"mail": 3}))
     assert (found.waiting, found.running) == (7, 3)
@@ -88,6 +89,12 @@ def test_a_due_task_that_runs_from_its_delay_tier_does_not_lower_the_waiting_cou
         ({"running": {"mail": 1}, "run_s": {"mail": 1.0}}, {"total": 2, "rate": 60}, "rate-limit", "60 per minute"),
         ({"running": {"mail": 2}}, {"handler": 2}, "concurrency-limit", "2 per node"),
         ({"running": {"mail": 1}, "max_running": {"mail": 1}}, {"handler": 5}, "concurrency-limit", "1 per node"),
+        (
+            {"running": {"mail": 30}, "adaptive_limits": {"mail": AdaptiveLimit(30, Bottleneck.SERVICE)}},
+            {},
+            "concurrency-limit",
+            "is saturated",
+        ),
         ({}, {"rate": 60_000}, "rate-limit", "60,000 per minute"),
         ({"max_rate": {"mail": 0.5}}, {"rate": 100}, "rate-limit", "30 per minute"),
         ({"running": {"mail": 2}}, {"tenant": 2}, "tenant-limit", "2 per tenant"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.outcomes.result_index import BoundedCache, Found, ResultIndex, Span, slack_s
+from quorate.cluster.node.results.result_index import BoundedCache, Found, ResultIndex, Span, slack_s
 
 pytestmark = pytest.mark.unit
 
@@ -20,16 +20,16 @@ def view(**fields: int) -> ResultIndex:
 def test_a_result_is_known_until_its_time_is_over() -> None:
     seen = view()
     seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
-    assert seen.find(7, now_ms=1000 + TTL_MS - 1) == Found(b"r")
-    assert seen.find(7, now_ms=1000 + TTL_MS) == GONE
+    assert seen.find([7], now_ms=1000 + TTL_MS - 1)[7] == Found(b"r")
+    assert seen.find([7], now_ms=1000 + TTL_MS)[7] == GONE
 
 
 def test_of_a_key_without_a_result_nothing_is_known() -> None:
     seen = view()
     seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
     seen.expire(now_ms=10 * TTL_MS)
-    assert seen.find(6, now_ms=10 * TTL_MS) == Found()
-    assert seen.find(8, now_ms=10 * TTL_MS) == Found()
+    assert seen.find([6], now_ms=10 * TTL_MS)[6] == Found()
+    assert seen.find([8], now_ms=10 * TTL_MS)[8] == Found()
 
 
 @pytest.mark.parametrize("chunk_records", [1, 2, 1000])
@@ -39,14 +39,14 @@ def test_an_expired_result_stays_known_as_gone_after_its_place_was_forgotten(chu
         seen.add(0, key, 1000, key, b"r", now_ms=1000)
     seen.expire(now_ms=1000 + TTL_MS)
     assert len(seen) == 0
-    assert [seen.find(key, now_ms=1000 + TTL_MS) for key in (7, 8, 9)] == [GONE] * 3
+    assert [seen.find([key], now_ms=1000 + TTL_MS)[key] for key in (7, 8, 9)] == [GONE] * 3
     assert seen.floor == 10
 
 
 def test_a_result_that_was_expired_when_it_was_read_is_gone() -> None:
     seen = view()
     seen.add(0, 0, 1000, 7, b"r", now_ms=1000 + TTL_MS)
-    assert seen.find(7, now_ms=1000 + TTL_MS) == GONE
+    assert seen.find([7], now_ms=1000 + TTL_MS)[7] == GONE
     assert seen.floor == 8
 
 
@@ -55,22 +55,22 @@ def test_a_value_that_is_not_at_hand_any_more_is_known_by_its_place() -> None:
     large = b"x" * (33 << 20)
     for offset, key in enumerate((7, 8, 9)):
         seen.add(3, offset, 1000, key, large, now_ms=1000)
-    assert seen.find(9, now_ms=1000) == Found(large)
-    assert seen.find(7, now_ms=1000) == Found(spans=(Span(3, 0, 1),))
+    assert seen.find([9], now_ms=1000)[9] == Found(large)
+    assert seen.find([7], now_ms=1000)[7] == Found(spans=(Span(3, 0, 1),))
 
 
 def test_a_chunk_of_large_results_ends_early_as_it_is_read_as_a_whole() -> None:
     seen = view()
     for key in range(200):
         seen.add(0, key, 1000, key, b"x" * (500 << 10), now_ms=1000)
-    assert seen.find(6, now_ms=1000) == Found(spans=(Span(0, 5, 10),))
+    assert seen.find([6], now_ms=1000)[6] == Found(spans=(Span(0, 5, 10),))
 
 
 def test_the_newest_place_of_a_key_comes_first() -> None:
     seen = view(chunk_records=1)
     seen.add(0, 0, 1000, 7, b"old", now_ms=1000)
     seen.add(0, 1, 1001, 7, b"x" * (65 << 20), now_ms=1001)
-    assert seen.find(7, now_ms=1001).spans == (Span(0, 1, 2), Span(0, 0, 1))
+    assert seen.find([7], now_ms=1001)[7].spans == (Span(0, 1, 2), Span(0, 0, 1))
 
 
 def test_partitions_have_chunks_of_their_own() -> None:
@@ -80,8 +80,8 @@ def test_partitions_have_chunks_of_their_own() -> None:
         seen.add(partition, key, 1000, key, b"r", now_ms=1000)
     seen.add(0, 11, 1000, 11, large, now_ms=1000)
     seen.add(0, 12, 1000, 12, large, now_ms=1000)
-    assert seen.find(7, now_ms=1000).spans == (Span(0, 7, 10),)
-    assert seen.find(8, now_ms=1000).spans == (Span(1, 8, 11),)
+    assert seen.find([7], now_ms=1000)[7].spans == (Span(0, 7, 10),)
+    assert seen.find([8], now_ms=1000)[8].spans == (Span(1, 8, 11),)
 
 
 def test_a_chunk_spans_a_small_part_of_the_slack_so_that_it_expires_in_time() -> None:
@@ -101,16 +101,16 @@ def test_beyond_the_bound_the_oldest_places_are_gone_before_their_time() -> None
         seen.add(0, key, 1000, key, b"x" * (64 << 10), now_ms=1000)
     seen.add(0, 1001, 1000, 1001, b"x" * (65 << 20), now_ms=1000)
     assert len(seen) == 91
-    assert seen.find(1, now_ms=1000) == GONE
-    assert seen.find(910, now_ms=1000) == GONE
-    assert seen.find(911, now_ms=1000).spans == (Span(0, 911, 921),)
+    assert seen.find([1], now_ms=1000)[1] == GONE
+    assert seen.find([910], now_ms=1000)[910] == GONE
+    assert seen.find([911], now_ms=1000)[911].spans == (Span(0, 911, 921),)
 
 
 def test_repeated_results_of_a_key_do_not_use_up_the_bound() -> None:
     seen = view(chunk_records=10, records_max=100)
     for offset in range(1000):
         seen.add(0, offset, 1000, 1 + offset // 2, b"r", now_ms=1000)
-    assert seen.find(500, now_ms=1000) == Found(b"r")
+    assert seen.find([500], now_ms=1000)[500] == Found(b"r")
     seen.expire(now_ms=10 * TTL_MS)
     assert len(seen) == 0
 
@@ -119,9 +119,9 @@ def test_what_was_deleted_before_this_node_could_read_it_may_be_gone() -> None:
     seen = view()
     seen.assume_gone_below(100)
     seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
-    assert seen.find(99, now_ms=1000) == GONE
-    assert seen.find(100, now_ms=1000) == Found()
-    assert seen.find(7, now_ms=1000) == Found(b"r")
+    assert seen.find([99], now_ms=1000)[99] == GONE
+    assert seen.find([100], now_ms=1000)[100] == Found()
+    assert seen.find([7], now_ms=1000)[7] == Found(b"r")
     assert seen.floor == 100
 
 
@@ -130,7 +130,7 @@ def test_a_key_below_those_that_expired_here_is_not_gone_for_that() -> None:
     seen = view()
     seen.add(0, 0, 1000, 500, b"r", now_ms=1000)
     seen.expire(now_ms=2 * TTL_MS)
-    assert seen.find(3, now_ms=2 * TTL_MS) == Found()
+    assert seen.find([3], now_ms=2 * TTL_MS)[3] == Found()
 
 
 def test_the_newest_are_bounded_in_number_and_in_bytes() -> None:

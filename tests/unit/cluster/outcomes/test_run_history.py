@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.load.run_history import PERIOD_MS, PERIODS_KEPT, RunHistory, RunTotals
+from quorate.cluster.node.load.run_history import PERIOD_MS, PERIODS_KEPT, RunHistory, RunTotals
 
 pytestmark = pytest.mark.unit
 

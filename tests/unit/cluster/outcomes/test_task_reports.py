@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.node.outcomes import task_reports
-from quorate.cluster.node.outcomes.task_reports import TaskReports
+from quorate.cluster.node.task_status import task_reports
+from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.executor import Outcome, Progress, Status
 
 pytestmark = pytest.mark.unit

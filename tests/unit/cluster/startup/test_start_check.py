@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -23,13 +24,20 @@ def problems(tmp_path: Path, **given: Any) -> list[str]:
     return start_problems(NodeSettings(listen=listen, kafka=kafka, data_dir=tmp_path / "data", **given).checked())
 
 
-def test_the_command_reports_each_problem(tmp_path: Path) -> None:
+def reported(folder: Path, options: str, **environment: str) -> list[str]:
+    """Return the problems that `quorate node --check` reports. There is at least one, because Kafka is not running."""
     listen, kafka = free_addresses(2)
-    words = f"node --check --json --listen {listen} --kafka {kafka} --data-dir d --handlers shopp --api-tokens tokens"
+    words = f"node --check --json --listen {listen} --kafka {kafka} --data-dir d {options}"
     command = [sys.executable, "-m", "quorate.cluster.cli.main", *words.split()]
-    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=100, check=False)
-    tokens, handlers, *_ = (one["sentence"] for one in json.loads(ended.stdout)["findings"] if one["is_wrong"])
+    ended = subprocess.run(
+        command, cwd=folder, env=os.environ | environment, capture_output=True, timeout=100, check=False
+    )
     assert ended.returncode == 1
+    return [one["sentence"] for one in json.loads(ended.stdout)["findings"] if one["is_wrong"]]
+
+
+def test_the_command_reports_each_problem(tmp_path: Path) -> None:
+    tokens, handlers, *_ = reported(tmp_path, "--handlers shopp --api-tokens tokens")
     assert "tokens cannot be read" in tokens
     assert "shopp" in handlers
 
@@ -45,3 +53,17 @@ def test_a_missing_plugin_directory_or_worker_token_is_reported(tmp_path: Path) 
     assert "no-plugins" in plugins
     [token] = problems(tmp_path, workers_listen="127.0.0.1:1", workers_token_file=tmp_path / "no-token")
     assert "no-token cannot be read" in token
+
+
+def test_a_celery_application_with_another_broker_fails_the_check_and_warns_in_a_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    source = "from quorate.celery import Celery\nCelery('shop', broker='redis://:secret@cache').task(lambda: None)"
+    (tmp_path / "old_broker.py").write_text(source)
+    problem, *_ = reported(tmp_path, "--handlers old_broker")
+    assert "the broker redis://... is not supported" in problem
+    assert "secret" not in problem
+    assert "redis" not in str(reported(tmp_path, "--handlers old_broker", CELERY_BROKER_URL="quorate://"))
+    monkeypatch.syspath_prepend(tmp_path)
+    assert problems(tmp_path, handlers=("old_broker",)) == []  # loads the handlers as a node does
+    assert "<Celery shop> cannot submit tasks from this node" in capfd.readouterr().err

@@ -17,6 +17,7 @@ from quorate.cluster.values.views import (
     LaneView,
     NodeView,
     PeerView,
+    ProblemView,
     QueuesView,
     QueueView,
     RunnerView,
@@ -55,6 +56,7 @@ NODE = NodeView(
         "ledger_flush_us": 2_000_000,
     },
     certificate_ends="2027-01-01T00:00:00+00:00",
+    problems=(ProblemView(about="Kafka", action="write", reason="MSG_SIZE_TOO_LARGE", sentence="", is_wrong=True),),
 )
 
 

@@ -6,6 +6,7 @@ import json
 import math
 from datetime import date
 from pathlib import Path
+from urllib.parse import urljoin
 from uuid import UUID
 
 import pytest
@@ -29,6 +30,11 @@ def documented(method: str, path: str, response: responses.Response) -> dict[str
     body = json.loads(response.body)
     assert_documented(DOCUMENT, method, path, response.status_code, body)
     return body
+
+
+def test_a_new_task_has_the_location_of_its_status() -> None:
+    location = responses.submit_response(Submitted(key=7)).headers["Location"]
+    assert urljoin("https://proxy.example/queue/api/v1/tasks", location) == "https://proxy.example/queue/api/v1/tasks/7"
 
 
 def test_the_document_is_valid_openapi() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import subprocess
@@ -48,6 +49,14 @@ def test_dashboard_and_rules_ask_for_metrics_that_there_are(file: str) -> None:
     assert set(named_in(MONITORING / file)) <= scraped(lanes(left=1)).keys()
 
 
+def test_every_query_of_the_dashboard_selects_one_cluster() -> None:
+    dashboard = json.loads((MONITORING / "grafana.json").read_text())
+    assert {"job", "namespace"} <= {variable["name"] for variable in dashboard["templating"]["list"]}
+    queries = " ".join(target["expr"] for panel in dashboard["panels"] for target in panel["targets"])
+    selectors = set(re.findall(r"\b(?:quorate|process)_\w+(\{.*?\})?", queries))
+    assert selectors == {'{job="$job", namespace=~"$namespace"}'}
+
+
 def test_the_docs_name_each_metric() -> None:
     told = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in named_in(MANUAL)}
     there = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in scraped(lanes(left=1))}
@@ -69,6 +78,32 @@ def test_every_alert_has_a_case_in_which_it_fires() -> None:
     rules, cases = (yaml.safe_load((MONITORING / file).read_text()) for file in ("alerts.yml", "alerts_test.yml"))
     firing = {one["alertname"] for case in cases["tests"] for one in case["alert_rule_test"] if one["exp_alerts"]}
     assert firing == {rule["alert"] for group in rules["groups"] for rule in group["rules"]}
+
+
+@pytest.mark.parametrize(
+    ("series", "expected"),
+    [
+        ({"quorate_work_left_seconds{": 90, 'quorate_queue_work_left_seconds{handler="resize",': 30}, [30]),
+        ({"quorate_work_left_seconds{": 90, 'quorate_queue_work_left_seconds{handler="local",': 90}, [0]),
+        ({"quorate_work_left_seconds{": 0.001}, [0]),
+        ({}, []),
+    ],
+    ids=["due tasks", "tasks of another handler", "a delayed task", "Kafka is unreachable"],
+)
+def test_the_autoscaling_query_counts_only_what_the_workers_can_run(
+    tmp_path: Path, series: dict[str, float], expected: list[float]
+) -> None:
+    [example] = re.findall(r"```yaml\n(triggers:.*?)```", MANUAL.read_text(), re.DOTALL)
+    query = yaml.safe_load(example)["triggers"][0]["metadata"]["query"]
+    inputs = [
+        {"series": f'{start}job="quorate",instance="{node}"}}', "values": str(value)}
+        for start, value in series.items()
+        for node in ("n1", "n2")
+    ]
+    check = {"expr": query, "eval_time": "0s", "exp_samples": [{"labels": "{}", "value": one} for one in expected]}
+    case = {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+    (tmp_path / "test.yml").write_text(yaml.safe_dump({"tests": [case]}))
+    promtool("test", "rules", str(tmp_path / "test.yml"))
 
 
 def test_the_scrape_example_is_valid_and_uses_tls_like_the_recipes(tmp_path: Path) -> None:

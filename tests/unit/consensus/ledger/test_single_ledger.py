@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.engine.schedules.schedule_check import checked
-from quorate.cluster.engine.tables.schedules import SchedulesTable, add, run
+from quorate.cluster.node.schedules.schedule_check import checked
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, run
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Outcome, SingleLedger
 

@@ -294,7 +294,7 @@ def test_other_languages_read_a_model_as_a_map_without_its_class() -> None:
     encoded = encode_arguments([1, LINE], {"more": [LINE], "at": datetime(2026, 1, 1, tzinfo=UTC)})
     assert msgpack.unpackb(split_zones(encoded)[0])[0] == [1, {"sku": "a", "count": 2}]
     assert b"Line" not in encoded
-    assert decode_call(encoded)[2] == {1, "more"}
+    assert decode_call(encoded)[2].keys() == {1, "more"}
 
 
 @pytest.mark.parametrize("typed", [7, [[0]]])

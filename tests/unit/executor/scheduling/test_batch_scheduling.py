@@ -69,6 +69,14 @@ def test_a_batch_mixes_priorities_but_not_kinds() -> None:
     assert seqs == [2 * SIZE - 1, *range(SIZE, 2 * SIZE - 1)]
 
 
+def test_a_batch_that_has_reached_the_byte_limit_does_not_wait() -> None:
+    desk, arguments = desk_of(BULK), bytes(CALL_BYTES_MAX // 10)
+    assert sizes(desk.offer("bulk", 9, arguments=arguments)) == []
+    assert sizes(desk.offer("bulk", 3, arguments=arguments)) == [10]
+    assert sizes(desk.offer("bulk", 7, arguments=arguments)) == []
+    assert sizes(desk.offer("bulk", 1, arguments=arguments)) == [10]
+
+
 def test_a_batch_is_cut_at_the_byte_limit() -> None:
     desk = desk_of(BULK, workers=1)
     assert sizes(desk.offer("bulk", SIZE, arguments=bytes(CALL_BYTES_MAX // 10))) == [10]
@@ -185,3 +193,33 @@ def test_a_stopping_executor_does_not_wake_for_a_batch_that_it_gave_back() -> No
     assert len(desk.core.take_all()) == 2
     desk.turn()
     assert desk.core.backlog.gathers_until_s == math.inf
+
+
+def test_attempts_that_were_only_released_do_not_shrink_a_batch() -> None:
+    assert sizes(desk_of(BULK).offer("bulk", SIZE, attempt=5, setbacks=0)) == [SIZE]
+
+
+def test_a_batch_that_has_filled_in_the_callers_backlog_starts_when_its_parts_stop_arriving() -> None:
+    desk = desk_of(BULK)
+    desk.core.backlog.gather_gap_s = 0.1
+    for at_s in (0.0, 0.08, 0.16):
+        desk.turn(at_s)
+        assert sizes(desk.offer("bulk", 3)) == []
+    assert sizes(desk.turn(0.27)) == [9]
+
+
+def test_an_outage_gets_single_calls_at_a_falling_rate_until_one_succeeds() -> None:
+    desk = Desk(BULK, uses_admission=True)
+    for _ in range(2):  # as many as one bad task causes
+        desk.core.batch_failed("bulk", desk.now)
+    assert capacity(desk).room("bulk") >= SIZE
+    desk.core.batch_failed("bulk", desk.now)
+    for step in range(1, 1200):
+        desk.turn(step / 20)
+        desk.offer("bulk", capacity(desk).room("bulk"))
+        calls = drain(desk)
+    assert set(calls) == {1}
+    assert 40 < len(calls) < 80
+    desk.core.measured("bulk", "", [Sample(0.05, 0.0)], 1, desk.now)
+    assert capacity(desk).room("bulk") >= SIZE - 1
+    assert desk.core.backlog.rates == {}

@@ -15,6 +15,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Kind, Source
 from quorate.executor.scheduling.backlog import QUEUE_IDLE_S
 from quorate.executor.scheduling.capacity_view import SURPLUS_S
+from quorate.executor.stats import MemoryUse
 from quorate.executor.task import Form, Lane, Limits, Task
 from tests.unit.executor.scheduling.test_scheduler import Desk
 
@@ -133,7 +134,7 @@ def test_there_is_no_room_without_a_handler_or_without_memory() -> None:
     desk = desk_of()
     assert capacity(desk).room("missing") == 0
     assert capacity(desk).mean_s("missing") > 0
-    desk.core.update_pressure(0.9, 0.0, desk.now)
+    desk.core.update_pressure(MemoryUse(90, 100), 0.0, desk.now)
     assert capacity(desk).room("brief") == 0
 
 

@@ -129,6 +129,18 @@ def test_pages_that_runners_share_and_memory_of_others_do_not_make_a_node_short(
     assert Gauges(unified.seen()).memory_share(98_000 * MIB) > 0.9
 
 
+def test_all_processes_of_a_container_count_even_if_they_have_left_the_workers(machine: Machine) -> None:
+    machine.groups("0::/")
+    machine.mounts("1 0 0:1 / AT/v2 rw - cgroup2 cgroup2 rw")
+    machine.write("v2", memory__max=2_000 * MIB, memory__current=1_900 * MIB, memory__stat=f"anon {1_800 * MIB}")
+    assert Gauges(machine.seen()).memory(200 * MIB) == (1_800 * MIB, 2_000 * MIB)
+
+
+def test_the_users_memory_limit_applies_to_the_executors_own_processes(tmp_path: Path) -> None:
+    used_bytes, limit_bytes = Gauges(ControlGroups(tmp_path), memory_mb=1_000).memory(900 * MIB)
+    assert (used_bytes > 900 * MIB, limit_bytes) == (True, 1_000 * MIB)
+
+
 @pytest.mark.skipif(not os.access(V1_MEMORY, os.W_OK), reason="no control groups of version 1 that the test may make")
 def test_a_real_group_is_found_by_the_process_in_it() -> None:
     group = V1_MEMORY / f"quorate-test-{os.getpid()}"

@@ -269,9 +269,16 @@ def test_threads_are_for_handlers_that_are_declared_safe_for_them() -> None:
     assert labels.form("h", "") is Form.THREADS
 
 
-def test_long_waits_are_known_from_ten_runs() -> None:
+@pytest.mark.parametrize(("threads", "form"), [(False, Form.IO_PROCESS), (True, Form.PROCESS)])
+def test_a_task_that_waits_and_then_computes_gets_many_processes_but_no_thread(threads: bool, form: Form) -> None:
+    labels = labels_of(Handler(name="h", threads=threads))
+    run(labels, "h", waiting(0.5, cpu_s=0.05), 50)
+    assert labels.form("h", "") is form
+
+
+def test_long_waits_are_known_from_two_runs() -> None:
     labels = undeclared("h")
-    changes = run(labels, "h", waiting(1.5, cpu_s=0.03), 10)
+    changes = run(labels, "h", waiting(1.5, cpu_s=0.03), 2)
     assert [each.lane for each in changes] == [Lane.CPU_LONG, Lane.IO_LONG]
 
 

@@ -1,76 +1,104 @@
-"""The measured limit: up while more at once takes no longer, down when the other side is full."""
+"""The adaptive limit against simulated services: it costs no goodput, and it protects a saturated service."""
 
 from __future__ import annotations
 
+from itertools import chain, repeat
+
 import pytest
 
-from quorate.executor.capacity.limiter import LIMIT_FIRST, LIMIT_MAX, LIMIT_MIN, Limiter
+from quorate.executor.capacity.limiter import Limiter
+from tests.lanes.services import SLOTS, FixedPool, Limited, Scheduled, Service
 
 pytestmark = pytest.mark.unit
 
-
-def press(limiter: Limiter, *, seconds: float, capacity: float, wall_s: float, now: float = 0.0) -> float:
-    """As many at once as it allows, against a server that takes `wall_s` for up to `capacity` at once."""
-    end_s = now + seconds
-    while now < end_s:
-        took_s = wall_s * max(1.0, limiter.limit / capacity)
-        now += took_s
-        limiter.add(took_s * limiter.limit, limiter.limit, limiter.limit, now)
-    return now
+SEEDS = range(2)
+CAPACITY = 20
 
 
-def test_it_doubles_until_the_other_side_is_full() -> None:
-    limiter = Limiter()
-    press(limiter, seconds=2.0, capacity=200.0, wall_s=0.05)
-    assert 150 <= limiter.limit <= 600
+def uniform(low_s, high_s):
+    return lambda random, now: random.uniform(low_s, high_s)
 
 
-def test_it_finds_its_way_down_when_the_other_side_slows() -> None:
-    limiter = Limiter()
-    now = press(limiter, seconds=20.0, capacity=100.0, wall_s=0.05)
-    before = limiter.limit
-    press(limiter, seconds=60.0, capacity=20.0, wall_s=0.05, now=now)
-    assert limiter.limit < before / 2
+NEVER_SATURATED = {
+    "one page in 50 hangs": Service(duration=lambda random, now: 100 if random.random() < 0.02 else 1, timeout_s=3),
+    "uneven calls": Service(duration=uniform(1, 19)),
+    "equal calls": Service(duration=lambda random, now: 10.0),
+    "a long tail": Service(duration=lambda random, now: random.lognormvariate(0, 1.5)),
+}
+SATURATED = {
+    "it queues": Service(duration=uniform(0.4, 0.6), capacity=lambda now: CAPACITY),
+    "its first calls are slow": Service(
+        duration=lambda random, now: random.uniform(0.4, 0.6) + (now < 1), capacity=lambda now: CAPACITY
+    ),
+    "excess calls hang": Service(duration=uniform(0.2, 0.3), capacity=lambda now: CAPACITY, hangs=True, timeout_s=1),
+    "it serves calls that timed out": Service(duration=uniform(0.4, 0.6), capacity=lambda now: CAPACITY, timeout_s=3),
+}
 
 
-def test_calls_of_a_second_are_not_held_back_for_minutes() -> None:
-    limiter = Limiter()
-    press(limiter, seconds=6.0, capacity=1_000.0, wall_s=1.0)
-    assert limiter.limit >= 256
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("name", NEVER_SATURATED)
+def test_latency_and_timeouts_alone_cost_no_goodput(name, seed):
+    service = NEVER_SATURATED[name]
+    limited, fixed = Limited(service, seed).run(45), FixedPool(service, seed, SLOTS).run(45)
+    assert limited.goodput(10, 45) >= 0.9 * fixed.goodput(10, 45)
 
 
-def test_what_is_not_used_is_not_raised() -> None:
-    limiter = Limiter()
-    for second in range(60):
-        limiter.add(0.02 * 20, 20, 3, float(second))
-    assert limiter.limit == LIMIT_FIRST
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("name", SATURATED)
+def test_a_saturated_service_gets_at_most_twice_what_it_can_use(name, seed):
+    service = SATURATED[name]
+    limited, fixed = Limited(service, seed).run(120), FixedPool(service, seed, CAPACITY).run(120)
+    assert limited.goodput(60, 120) >= 0.9 * fixed.goodput(60, 120)
+    assert limited.concurrency(60, 120) <= 2 * CAPACITY
 
 
-def test_a_time_out_halves_it_down_to_a_floor() -> None:
-    limiter = Limiter()
-    press(limiter, seconds=1.0, capacity=1_000.0, wall_s=0.05)
-    before = limiter.limit
-    assert "timed out" in limiter.timed_out()
-    assert limiter.limit == before // 2
-    for _ in range(20):
-        limiter.timed_out()
-    assert limiter.limit == LIMIT_MIN
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_limit_follows_a_capacity_that_drops_to_a_tenth_and_returns(seed):
+    service = Service(duration=uniform(0.8, 1.2), capacity=lambda now: CAPACITY if 10 < now < 70 else 10 * CAPACITY)
+    limited = Limited(service, seed).run(100)
+    assert limited.concurrency(45, 70) <= 2 * CAPACITY
+    assert limited.goodput(45, 70) >= 0.9 * CAPACITY
+    assert limited.goodput(78, 83) >= 0.9 * 10 * CAPACITY
+    assert limited.goodput(83, 100) >= 0.9 * 10 * CAPACITY
 
 
-def test_a_few_tasks_say_nothing() -> None:
-    limiter = Limiter()
-    assert limiter.add(9.0, 9, 16, 0.0) is None
-    assert limiter.add(0.0, 0, 16, 100.0) is None
+@pytest.mark.parametrize("seed", SEEDS)
+def test_calls_that_become_slower_get_their_concurrency_back(seed):
+    service = Service(duration=lambda random, now: random.uniform(0.5, 1.5) * (1 if now < 10 else 10))
+    limited = Limited(service, seed).run(200)
+    assert limited.limiter.limit is None
+    assert limited.concurrency(100, 200) == SLOTS
 
 
-def test_what_takes_less_than_any_other_machine_needs_has_no_limit_until_it_takes_longer() -> None:
-    limiter = Limiter()
-    now = 0.0
-    for _ in range(5):
-        now += 1.0
-        limiter.add(100 * 0.000_01, 100, limiter.limit, now)
-    assert limiter.limit == LIMIT_MAX
-    for _ in range(2):
-        now += 1.0
-        limiter.add(100 * 0.01, 100, 16, now)
-    assert limiter.limit < 100
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_concurrency_returns_after_an_outage(seed):
+    service = Service(duration=lambda random, now: 100 if 5 < now < 35 else random.uniform(0.5, 1.5), timeout_s=3)
+    assert Limited(service, seed).run(65).concurrency(55, 65) >= 0.9 * SLOTS
+
+
+def test_runs_of_an_hour_do_not_hold_back_the_short_runs_of_their_handler():
+    durations = chain(repeat(0.2, 50), repeat(3600.0, 200), repeat(0.2))
+    limited = Limited(Service(duration=lambda random, now: next(durations)), 0).run(40)
+    assert limited.goodput(20, 40) >= 0.9 * (SLOTS - 200) / 0.2
+
+
+def test_local_work_is_never_limited():
+    limiter, now = Limiter(), 0.0
+    for running, run_s in [(1, 0.0001)] * 5_000 + [(500, 0.01)] * 500:
+        position = limiter.position
+        limiter.started(running, now)
+        now += run_s
+        limiter.ended(running, position, run_s, now)
+        limiter.succeeded(running)
+        limiter.update(now)
+        assert limiter.limit is None
+
+
+def test_the_scheduler_applies_the_limit_and_gives_its_reason():
+    scheduled = Scheduled(SATURATED["it queues"], 0).run(30)
+    assert scheduled.concurrency(20, 30) <= 2 * CAPACITY
+    assert any(reason.why.startswith("the service is saturated") for reason in scheduled.scheduler.reasons())
+
+
+def test_the_scheduler_keeps_its_slots_full_despite_timeouts():
+    assert Scheduled(NEVER_SATURATED["one page in 50 hangs"], 0).run(8).concurrency(2, 8) >= 0.99 * SLOTS

@@ -13,8 +13,9 @@ from quorate.executor.labels.labels import Labels
 from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
 from quorate.executor.pools.upkeep import ABANDONED_MAX, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
 from quorate.executor.scheduling.backlog import DEATHS_BEFORE_ISOLATION, QUEUE_IDLE_S
-from quorate.executor.scheduling.overrun_watch import HARD_AFTER_S
+from quorate.executor.scheduling.overrun_watch import BLOCKED_S_MAX, HARD_AFTER_S
 from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.stats import MemoryUse
 from quorate.executor.task import Form, Lane, Level, Limits, Sample, Status, Task
 
 pytestmark = pytest.mark.unit
@@ -278,13 +279,31 @@ def test_early_deaths_are_answered_more_and_more_slowly_until_one_says_hello() -
     desk = Desk(SHORT, workers=1)
     for view in desk.core.runners():
         desk.core.gone(view.number, 0.0, early=True)
-    assert desk.core.instructions(0.3) == []
+    assert desk.core.instructions(0.05) == []
     starts = of(desk.core.instructions(0.5), Start)
     assert len(starts) == 1
     assert isinstance(starts[0], Start)
     desk.sent[starts[0].runner] = []
     desk.core.ready(starts[0].runner, 0.6)
     assert len(of(desk.turn(0.6), Start)) == 2
+
+
+def test_the_backoff_grows_although_each_runner_was_ready_before_it_crashed() -> None:
+    desk, starts = Desk(SHORT, workers=1), 0
+    for step in range(600):
+        for view in desk.core.runners():
+            desk.core.gone(view.number, desk.now, early=True)
+        starts += len(of(desk.turn(step / 10), Start))
+    assert starts < 50
+
+
+def test_the_backoff_stays_short_while_the_other_runners_finish_tasks() -> None:
+    desk = Desk(SHORT, workers=1)
+    for step in range(1, 20):
+        [(runner, _)] = sends(desk.offer("short"))
+        desk.end(runner)
+        desk.core.gone(desk.core.runners()[-1].number, desk.now, early=True)
+        assert len(of(desk.turn(step * 0.15), Start)) == 1
 
 
 def test_a_runner_that_says_nothing_is_given_up() -> None:
@@ -305,6 +324,8 @@ def test_a_runner_that_says_nothing_is_given_up() -> None:
 def test_a_runner_that_is_worn_out_finishes_and_ends(grown_bytes: int, abandoned: int, ends: bool) -> None:
     desk = Desk(SHORT, workers=1)
     ((runner, _),) = sends(desk.offer("short"))
+    desk.core.ended(runner, [1], 0.0)
+    assert [runner] == [to for to, _ in sends(desk.offer("short"))]
     desk.core.heartbeat(runner, 50 * MIB, 0.0, 1.0)
     desk.core.heartbeat(runner, 50 * MIB + grown_bytes, 0.0, 2.0, abandoned=abandoned)
     told = desk.turn(2.0)
@@ -313,28 +334,54 @@ def test_a_runner_that_is_worn_out_finishes_and_ends(grown_bytes: int, abandoned
     assert len(desk.core.numbers(runner)) == 1
 
 
-def test_a_model_that_the_first_task_loads_does_not_have_runners_exchanged_for_ever() -> None:
+def test_a_first_run_may_load_a_model_but_a_leak_replaces_each_runner_at_the_same_size() -> None:
     desk = Desk(SHORT, workers=1)
 
-    def ends(grown_mib: int, now: float) -> bool:
+    def ends(rss_mib: int) -> bool:
         ((runner, numbers),) = sends(desk.offer("short"))
-        desk.core.heartbeat(runner, 50 * MIB, 0.0, now)
-        desk.core.heartbeat(runner, (50 + grown_mib) * MIB, 0.0, now)
-        desk.core.ended(runner, range(numbers[0], numbers[0] + 1), now)
-        return bool(of(desk.turn(now), Drain))
+        desk.core.heartbeat(runner, 50 * MIB if runner not in seen else seen[runner], 0.0, desk.now)
+        seen[runner] = rss_mib * MIB
+        desk.core.heartbeat(runner, seen[runner], 0.0, desk.now)
+        desk.core.ended(runner, numbers, desk.now)
+        return bool(of(desk.turn(), Drain))
 
-    assert ends(400, 1.0)
-    assert not ends(400, 2.0)
-    assert ends(900, 3.0)  # so it is a leak
+    seen: dict[int, int] = {}
+    for _ in range(3):
+        assert [ends(rss_mib) for rss_mib in (2_000, 2_200, 2_400)] == [False, False, True]
 
 
-def test_an_event_loop_that_hangs_is_killed_for_the_task_that_holds_it() -> None:
-    desk = Desk(Handler(name="aio", is_async=True))
+def test_a_task_that_blocks_its_event_loop_finishes_there_and_its_handler_moves_out() -> None:
+    desk = Desk(Handler(name="aio", is_async=True), Handler(name="other", is_async=True))
     ((runner, _),) = sends(desk.offer("aio"))
     desk.core.heartbeat(runner, MIB, 0.0, 6.0, stuck=1)
-    (kill,) = of(desk.turn(6.0), Kill)
-    assert isinstance(kill, Kill)
+    told = desk.turn(6.0)
+    assert (of(told, Kill), of(told, Drain)) == ([], [Drain(runner=runner)])
+    assert (desk.labels.form("aio", ""), desk.labels.form("other", "")) == (Form.PROCESS, Form.LOOP)
+    assert [to for to, _ in sends(desk.offer("other"))] not in ([], [runner])
+
+
+@pytest.mark.parametrize(("timeout_s", "killed_s"), [(None, 6.0 + BLOCKED_S_MAX), (3.0, 3.0 + HARD_AFTER_S)])
+def test_an_event_loop_that_hangs_is_killed_for_the_task_that_holds_it(timeout_s, killed_s) -> None:
+    desk = Desk(Handler(name="aio", is_async=True, timeout_s=timeout_s))
+    ((runner, _),) = sends(desk.offer("aio"))
+    for now in (6.0, killed_s):
+        desk.core.heartbeat(runner, MIB, 0.0, now, stuck=1)
+    assert not of(desk.turn(killed_s), Kill)
+    desk.core.heartbeat(runner, MIB, 0.0, killed_s + 0.5, stuck=1)
+    (kill,) = of(desk.turn(killed_s + 0.5), Kill)
     assert (kill.number, kill.status) == (1, Status.TIMED_OUT)
+
+
+@pytest.mark.parametrize(("threads", "busy_cores", "running"), [(True, 0.0, 255), (False, 0.0, 63), (True, 1.0, 2)])
+def test_running_tasks_show_within_seconds_how_many_can_run(threads, busy_cores, running) -> None:
+    desk = Desk(Handler(name="slow", threads=threads))
+    desk.offer("slow", 500)
+    for now in (half / 2 for half in range(1, 16)):
+        for runner in list(desk.sent):
+            desk.core.inspect_running(runner, [(number, 0.0) for number in desk.core.numbers(runner)], now)
+            desk.core.heartbeat(runner, MIB, 0.0, now, busy_cores=busy_cores)
+        desk.turn(now)
+    assert running <= sum(len(desk.core.numbers(runner)) for runner in desk.sent) <= running + 3
 
 
 def test_what_died_twice_runs_alone_in_a_process() -> None:
@@ -523,11 +570,11 @@ def test_numbers_that_are_not_open_have_no_task() -> None:
 def test_short_of_memory_there_is_no_room_and_no_spare() -> None:
     desk = Desk(SHORT, workers=1)
     ((first, _), (second, _)) = sends(desk.offer("short", 2))
-    desk.core.update_pressure(0.85, 0.0, 0.0)
+    desk.core.update_pressure(MemoryUse(85, 100), 0.0, 0.0)
     desk.look(first, 0.3)
     assert sends([*desk.look(second, 0.3), *desk.offer("short", 1)]) == []
     assert not any(desk.core.rooms().values())
-    desk.core.update_pressure(0.5, 0.0, 0.0)
+    desk.core.update_pressure(MemoryUse(50, 100), 0.0, 0.0)
     assert len(sends(desk.turn())) == 1
 
 

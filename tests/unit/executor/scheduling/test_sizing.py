@@ -11,6 +11,7 @@ from quorate.executor.pools.instructions import Resize
 from quorate.executor.pools.pool import Pool
 from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
 from quorate.executor.pools.sizing import THREADS_MAX, THREADS_MIN, Sizing
+from quorate.executor.stats import MemoryUse
 from quorate.executor.task import Form, Lane, Level, Sample, Task
 
 pytestmark = pytest.mark.unit
@@ -162,7 +163,7 @@ def test_arrivals_are_seconds_of_work_a_second_over_windows_of_five() -> None:
 
 def test_short_of_memory_is_told_once_and_ends_later_than_it_began() -> None:
     pressure = Pressure()
-    told = [bool(pressure.update(share, 0.0, 2, 0.0)) for share in (0.5, 0.81, 0.9, 0.78, 0.74)]
+    told = [bool(pressure.update(MemoryUse(used, 100), 0.0, 2, 0.0)) for used in (50, 81, 90, 78, 74)]
     assert told == [False, True, False, False, True]
     assert not pressure.is_short_of_memory
 
@@ -178,18 +179,18 @@ def late(pressure: Pressure, now: float) -> float:
 def test_one_long_place_is_closed_when_cores_are_short_and_the_executor_itself_is_late() -> None:
     pressure = Pressure()
     now = late(pressure, 100.0)
-    assert pressure.update(0.1, 50.0, 4, now)
+    assert pressure.update(MemoryUse(10, 100), 50.0, 4, now)
     assert pressure.closed_long_slots == 1
-    assert not pressure.update(0.1, 50.0, 3, now + 1.0)
-    pressure.update(0.1, 5.0, 3, now + 2.0)
-    assert pressure.update(0.1, 5.0, 3, now + 2.0 + CALM_S)
+    assert not pressure.update(MemoryUse(10, 100), 50.0, 3, now + 1.0)
+    pressure.update(MemoryUse(10, 100), 5.0, 3, now + 2.0)
+    assert pressure.update(MemoryUse(10, 100), 5.0, 3, now + 2.0 + CALM_S)
     assert pressure.closed_long_slots == 0
 
 
 def test_two_long_places_stay_open_whatever_happens() -> None:
     pressure = Pressure()
     now = late(pressure, 100.0)
-    assert not pressure.update(0.1, 90.0, 2, now)
+    assert not pressure.update(MemoryUse(10, 100), 90.0, 2, now)
 
 
 def test_an_idle_executor_that_turns_rarely_is_not_late() -> None:

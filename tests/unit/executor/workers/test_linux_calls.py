@@ -7,7 +7,7 @@ import tempfile
 import pytest
 
 from quorate.executor.system.linux_calls import memory_file, pidfd_open
-from quorate.executor.worker_process.reporting.meter import rss_bytes
+from quorate.executor.worker_process.process_tree import resident_bytes
 
 pytestmark = pytest.mark.unit
 
@@ -39,12 +39,12 @@ def test_old_pythons_have_both_calls() -> None:
 
 
 def test_a_mapped_file_is_not_memory_of_the_process() -> None:
-    before = rss_bytes()
+    before = resident_bytes(os.getpid())
     with tempfile.TemporaryFile() as file:
         file.truncate(100 * MB)
         with mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED, mmap.PROT_READ) as mapped:
             assert sum(mapped[place] for place in range(0, len(mapped), 4096)) == 0
-            assert rss_bytes() - before < 20 * MB
+            assert resident_bytes(os.getpid()) - before < 20 * MB
     kept = bytearray(os.urandom(MB)) * 50
-    assert rss_bytes() - before > 40 * MB
+    assert resident_bytes(os.getpid()) - before > 40 * MB
     del kept

@@ -86,3 +86,30 @@ def test_one_whose_slots_are_all_held_by_given_up_tasks_is_stuck(session: Remote
     assert not session.is_stuck
     session.give_up(2)
     assert session.is_stuck
+
+
+def test_a_session_without_leased_tasks_ends_at_once(session: RemoteSession) -> None:
+    session.grant_lease(0.0, 8.0)
+    assert session.end(1.0) == [1, 2, 3, 4]
+    assert session.state is SessionState.GONE
+
+
+def test_an_ending_session_lasts_until_its_leased_tasks_have_stopped(session: RemoteSession) -> None:
+    session.sent(5, [None, None], leased=[5, 6])
+    session.grant_lease(0.0, 8.0)
+    session.give_up(5)
+    session.end(1.0)
+    assert ended(session, 1, 6) == []
+    assert session.update_state(2.0) is SessionState.CONNECTED
+    ended(session, 2, 5)
+    assert session.update_state(2.0) is SessionState.GONE
+
+
+def test_an_ending_session_lasts_until_its_lease_expires_and_gets_no_renewal(session: RemoteSession) -> None:
+    session.sent(5, [None], leased=[5])
+    assert session.grant_lease(0.0, 600.0) == RETURN_S
+    session.end(1.0)
+    assert session.grant_lease(3.0, 600.0) == RETURN_S - 3.0
+    session.message_arrived(RETURN_S - 1.0)
+    assert session.update_state(RETURN_S - 0.1) is SessionState.CONNECTED
+    assert session.update_state(RETURN_S) is SessionState.GONE

@@ -70,6 +70,18 @@ class Shared:
         assert (result.status, result.attempts, result.errors) == ("SUCCESSFUL", 1, [])
         assert result.enqueued_at <= result.started_at == result.last_attempted_at <= result.finished_at
 
+    def test_all_json_keys_and_large_integers_are_accepted(self) -> None:
+        enqueued = tasks.echo.enqueue({None: 1, True: 2, 0.5: 3, 7: 4}, big=[2**70, -(10**40)])
+        result = backend.get_result(refreshed(enqueued).id)
+        arguments = [[{"null": 1, "true": 2, "0.5": 3, 7: 4}], {"big": [2**70, -(10**40)]}]
+        assert repr(result.return_value) == repr([result.args, result.kwargs]) == repr(arguments)
+        assert backend.get_result(refreshed(tasks.count_by.enqueue([None, "a", None])).id).return_value == {
+            "null": 2,
+            "a": 1,
+        }
+        with pytest.raises(TypeError, match="same JSON text"):
+            tasks.echo.enqueue({None: 1, "null": 2})
+
     def test_large_arguments_are_not_stored_with_the_result(self) -> None:
         result = backend.get_result(refreshed(tasks.echo.enqueue("x" * 500_000)).id)
         assert (result.args, result.return_value) == ([], [["x" * 500_000], {}])

@@ -24,6 +24,11 @@ def echo(*args: Any, **kwargs: Any) -> Any:
     return [args, kwargs]
 
 
+@task
+def count_by(groups: list[Any]) -> dict[Any, int]:
+    return {group: groups.count(group) for group in groups}
+
+
 @task(backend="on-commit")
 @handler_options(max_running=2)
 def with_defaults() -> None: ...

@@ -1,0 +1,79 @@
+"""Measure tasks that return a small result, from the submit until the caller has that result.
+
+Usage: `python -m bench.results [--json] [--quick] [--tasks N]`
+"""
+
+from __future__ import annotations
+
+import shutil
+import statistics
+import time
+from collections import defaultdict
+from pathlib import Path
+
+from bench.harness.backlog import bench_broker
+from bench.harness.measurement import bench_options, figure, print_report
+from bench.harness.node_group import disk_directory
+from bench.harness.running_cluster import running_cluster
+from quorate import Client
+
+HANDLERS = ("bench.handlers.result_handlers",)
+WARM_UP, ROUND_TRIPS, ORDERED_TASKS = 200, 400, 500
+READ_S_MAX = 15.0
+TIMEOUT_S = 1800.0
+
+
+def round_trip_ms(client: Client) -> float:
+    times_s = []
+    for number in range(WARM_UP + ROUND_TRIPS):
+        started = time.perf_counter()
+        client.submit("send", number).result(TIMEOUT_S)
+        times_s.append(time.perf_counter() - started)
+    return 1000 * statistics.median(times_s[WARM_UP:])
+
+
+def ordered_per_s(client: Client) -> float:
+    started = time.perf_counter()
+    client.options(order_key="one").submit_many("send", zip(range(ORDERED_TASKS))).wait(TIMEOUT_S)
+    return ORDERED_TASKS / (time.perf_counter() - started)
+
+
+def bulk_rates(client: Client, tasks: int) -> dict[str, float]:
+    started = time.perf_counter()
+    group = client.submit_many("send", zip(range(tasks)))
+    group.wait(TIMEOUT_S)
+    finished, read = time.perf_counter(), 0
+    for _ in group.results(timeout_s=TIMEOUT_S):
+        read += 1
+        if time.perf_counter() > finished + READ_S_MAX:
+            break
+    return {"bulk_tasks_per_s": tasks / (finished - started), "read_per_s": read / (time.perf_counter() - finished)}
+
+
+def measure(kafka: str, directory: Path, tasks: int) -> dict[str, float]:
+    with running_cluster(directory / "one", HANDLERS, kafka, nodes=1) as one:
+        found = {"round_trip_p50_ms": round_trip_ms(one.client), **bulk_rates(one.client, tasks)}
+    with running_cluster(directory / "three", HANDLERS, kafka) as three:
+        found["round_trip_p50_ms_3_nodes"] = round_trip_ms(three.client)
+        found["ordered_per_s_3_nodes"] = ordered_per_s(three.client)
+    return found
+
+
+def main() -> None:
+    parser = bench_options(__doc__)
+    parser.add_argument("--tasks", type=int, default=200_000, help="number of tasks in the bulk submit")
+    options = parser.parse_args()
+    rounds, directory, values = 1 if options.quick else 3, disk_directory(options.directory), defaultdict(list)
+    try:
+        with bench_broker(options.directory) as kafka:
+            for number in range(rounds):
+                for name, value in measure(kafka, directory / str(number), options.tasks).items():
+                    values[name].append(value)
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+    figures = {name: figure(runs, "ms" if "_ms" in name else "1/s") for name, runs in values.items()}
+    print_report("results", rounds, figures, as_json=options.json)
+
+
+if __name__ == "__main__":
+    main()

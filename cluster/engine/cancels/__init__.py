@@ -1,1 +1,0 @@
-"""Cancellation: stopping a node's cancelled tasks, and answering the caller."""

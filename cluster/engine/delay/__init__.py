@@ -1,1 +1,0 @@
-"""Delayed tasks: moving them through the delay tiers, and dispatching them when they are due."""

@@ -1,1 +1,0 @@
-"""Cluster membership: node status reports, health, partition assignment and the choice of voters."""

@@ -1,1 +1,0 @@
-"""Queries about tasks: their status, results, history and dead-letter records."""

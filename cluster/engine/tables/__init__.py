@@ -1,1 +1,0 @@
-"""The tables that `cluster` replicates through the ledger, with their commands and helpers."""

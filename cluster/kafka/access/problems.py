@@ -1,0 +1,165 @@
+"""Collects the lasting problems that a node has with Kafka, for its log, `quorate status`, `doctor` and the metrics.
+
+The parts of a node retry a failed Kafka request, and report each failure here. A failure becomes a *problem* once it
+has recurred for `LASTING_S`. It is forgotten when it is resolved or stops recurring.
+"""
+
+from __future__ import annotations
+
+import enum
+import logging
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from confluent_kafka import KafkaError, ThrottleEvent
+
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.log.topics import is_history_topic, is_owner_topic
+from quorate.cluster.values.views import ProblemView
+
+LASTING_S = 5.0
+FORGOTTEN_S = 15.0  # three times the longest pause between two attempts of a write
+SLOW_FORGOTTEN_S = 45.0  # for failures that recur only every 30 s, such as a write that times out
+LOG_AGAIN_S = 60.0
+TOPICS_SHOWN = 3
+ADVICE = {
+    "MSG_SIZE_TOO_LARGE": "raise the topic's max.message.bytes; `quorate topics --commands` prints the command",
+    "TOPIC_AUTHORIZATION_FAILED": "check the ACLs of this node's Kafka user for the topics",
+    "GROUP_AUTHORIZATION_FAILED": "check the ACLs of this node's Kafka user for the groups",
+    "QUEUE_FULL": "check the load of the brokers and their quotas",
+    "TIMED_OUT": "check the load of the brokers, their quotas and their tiered storage",
+    "MSG_TIMED_OUT": "check that the partitions have leaders and enough in-sync replicas",
+}
+
+_log = logging.getLogger(__name__)
+
+
+class Action(enum.StrEnum):
+    """What the node failed to do."""
+
+    CONNECT = "connect"
+    FIND = "find"
+    READ = "read"
+    WRITE = "write"
+    COMMIT = "commit"
+    DELETE = "delete"
+    TRANSFER = "transfer"
+
+
+PHRASES = {
+    Action.CONNECT: "cannot connect",
+    Action.FIND: "cannot find",
+    Action.READ: "cannot read from",
+    Action.WRITE: "cannot write to",
+    Action.COMMIT: "cannot commit offsets of",
+    Action.DELETE: "cannot delete finished records from",
+    Action.TRANSFER: "requests are throttled",
+}
+WARNINGS = (Action.DELETE, Action.TRANSFER)  # tasks still run
+
+
+class _Key(NamedTuple):
+    action: Action
+    reason: str
+    topic: str
+
+
+@dataclass(slots=True)
+class _Failure:
+    why: str
+    first_at: float
+    last_at: float
+    forgotten_at: float
+
+    @property
+    def is_lasting(self) -> bool:
+        return self.last_at - self.first_at >= LASTING_S
+
+
+class KafkaProblems:
+    """The problems of one node. Thread-safe. Their number is bounded by the topics and Kafka's error codes.
+
+    The secrets of `kafka` are masked in all explanations. `on_new` is called when a failure occurs for the first time.
+    """
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        clock: Callable[[], float] = time.monotonic,
+        on_new: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_new = on_new
+        self.without_secrets = KafkaAccess.of(kafka).without_secrets
+        self._clock, self._lock = clock, threading.Lock()
+        self._failures: dict[_Key, _Failure] = {}
+        self._next_log_at: dict[tuple[Action, str], float] = {}
+
+    def report(self, action: Action, topic: str, reason: str, why: str, forgotten_s: float = FORGOTTEN_S) -> None:
+        """Note a failure. `reason` is a short code, and `why` explains it. `topic` is "" for Kafka as a whole."""
+        now, key, why = self._clock(), _Key(action, reason, topic), self.without_secrets(why)
+        with self._lock:
+            known = self._failures.get(key)
+            first_at = known.first_at if known is not None and now < known.forgotten_at else now
+            failure = self._failures[key] = _Failure(why, first_at, now, now + forgotten_s)
+            if should_log := failure.is_lasting and now >= self._next_log_at.get((action, reason), now):
+                self._next_log_at[action, reason] = now + LOG_AGAIN_S
+        if first_at == now:
+            self._on_new()
+        if should_log:
+            level = logging.ERROR if _is_wrong(action, topic) else logging.WARNING
+            _log.log(level, "kafka_problem action=%s topic=%s reason=%s why=%s", action, topic or "-", reason, why)
+
+    def report_error(self, action: Action, topic: str, error: KafkaError, forgotten_s: float = FORGOTTEN_S) -> None:
+        """Note an error that Kafka or its client library returned."""
+        reason = error.name().lstrip("_")
+        why = f"{error.str()}; {ADVICE.get(reason, 'see the log of the broker')}"
+        self.report(action, topic, reason, why, forgotten_s)
+
+    def throttled(self, event: ThrottleEvent) -> None:
+        """Note that a broker has delayed a request. This is the `throttle_cb` of a client."""
+        if event.throttle_time > 0:
+            why = f"broker {event.broker_id} enforces a quota; raise the quota of this node's Kafka user or client ID"
+            self.report(Action.TRANSFER, "", "QUOTA", why, SLOW_FORGOTTEN_S)
+
+    def resolve(self, action: Action | None = None, topic: str | None = None) -> None:
+        """Forget the failures of this action and topic. None stands for any."""
+        if not self._failures:
+            return
+        with self._lock:
+            self._failures = {
+                key: failure
+                for key, failure in self._failures.items()
+                if action not in (None, key.action) or topic not in (None, key.topic)
+            }
+
+    def current(self) -> list[ProblemView]:
+        """Return one problem for each action and reason, whatever the number of topics that it affects."""
+        now = self._clock()
+        with self._lock:
+            lasting = {key: one.why for key, one in self._failures.items() if one.is_lasting and now < one.forgotten_at}
+        by_cause: dict[tuple[Action, str], list[_Key]] = {}
+        for key in sorted(lasting):
+            by_cause.setdefault((key.action, key.reason), []).append(key)
+        return [
+            ProblemView(
+                about="Kafka",
+                action=action.value,
+                reason=reason,
+                sentence=f"{PHRASES[action]}{_listed([key.topic for key in keys])}: {lasting[keys[0]]}",
+                is_wrong=any(_is_wrong(action, key.topic) for key in keys),
+            )
+            for (action, reason), keys in by_cause.items()
+        ]
+
+
+def _is_wrong(action: Action, topic: str) -> bool:
+    """Return whether the failure can hold up tasks."""
+    return not (action in WARNINGS or is_history_topic(topic) or is_owner_topic(topic))
+
+
+def _listed(topics: list[str]) -> str:
+    more = f" and {len(topics) - TOPICS_SHOWN} more topics" if len(topics) > TOPICS_SHOWN else ""
+    return f" {', '.join(topics[:TOPICS_SHOWN])}{more}".rstrip()

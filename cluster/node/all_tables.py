@@ -1,0 +1,29 @@
+"""The tables that a node adds to the ledger, for code that opens a stored ledger without a node.
+
+The *ledger* is the state that Raft replicates to every node. A *table* is one part of that state, with its own commands
+and snapshot format.
+"""
+
+from __future__ import annotations
+
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.handlers.labels_table import LabelsTable
+from quorate.cluster.node.limits.limits_table import LimitsTable
+from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.consensus import Table
+
+
+def new_tables() -> list[Table]:
+    """Return an empty instance of each table."""
+    return [
+        LimitsTable(),
+        LabelsTable(),
+        SchedulesTable(),
+        CancelsTable(),
+        VersionTable(),
+        PartitionsTable(),
+        OrderTable(),
+    ]

@@ -1,0 +1,116 @@
+"""Cancels tasks: records the request, waits for every node to acknowledge it, and marks those not running.
+
+`cancels_table.py` explains this order, and `cancel_answer.py` determines the result. If this node fails
+partway, the tasks still never start, and repeating the call on any node completes the cancellation.
+
+`KeyService` is this node's access to the ledger, the state that Raft replicates. A *mark* there records a task's final
+outcome, and a *claim* gives one node the right to run it. Each live node has an open *session*, under which it
+acknowledges. A session that has not acknowledged is *silent*.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from quorate.cluster.node.cancels.cancel_answer import (
+    LedgerFacts,
+    can_mark_cancelled,
+    decide_answer,
+    unacknowledged_sessions,
+)
+from quorate.cluster.node.cancels.cancels_table import CancelsTable, unwanted
+from quorate.cluster.node.history.history import TaskHistory
+from quorate.cluster.node.members.session_names import SessionNames
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.task import Cancellation
+from quorate.consensus import ConsensusError, KeyService, NoQuorum, Outcome
+
+ACK_TIMEOUT_S = 3.0  # how long one call waits for a silent node; the caller can retry
+PAUSE_S, PAUSE_MAX_S = 0.001, 0.02
+
+_log = logging.getLogger(__name__)
+
+
+class Cancels:
+    """Implements the cancel call. Thread-safe. `name` is this node's name."""
+
+    def __init__(self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory) -> None:
+        self._name, self._ledger, self._table, self._history = name, ledger, table, history
+
+    def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
+        """Cancel tasks, and return the result for each. Raises `Unavailable`.
+
+        If `is_forced` is true, the worker of a task that ignores the interruption is killed.
+        """
+        deadline = time.monotonic() + timeout_s
+        initial = self._ledger_facts(keys)
+        number = self._propose(unwanted(keys, is_forced=is_forced), timeout_s)
+        _log.info("cancelled tasks=%d first=%d is_forced=%s", len(keys), keys[0], is_forced)
+        silent_sessions = []
+        # There is no need to wait if every task had already finished in some other way.
+        if any(one.outcome in (None, Outcome.CANCELLED) for one in initial):
+            # Leave part of the timeout for marking the tasks.
+            silent_sessions = self._await_acks(number, min(ACK_TIMEOUT_S, timeout_s * 0.7))
+        session_names, started = SessionNames(self._ledger, self._name), self._table.state.started
+        after_acks = self._ledger_facts(keys)
+        # A silent node may be running one of the tasks, so nothing can be marked until it has acknowledged.
+        if not silent_sessions:
+            self._mark([one.key for one in after_acks if can_mark_cancelled(one, started, session_names)], deadline)
+        silent_nodes = {session_names(session)[0] for session in silent_sessions}
+        after_marks = self._ledger_facts(keys)
+        # Marking a task removes its claim, so the attempt number comes from the two earlier reads.
+        return [
+            decide_answer(
+                final,
+                started,
+                session_names,
+                silent_nodes=silent_nodes,
+                attempt=max(before.attempt, acknowledged.attempt),
+            )
+            for before, acknowledged, final in zip(initial, after_acks, after_marks, strict=True)
+        ]
+
+    def _propose(self, command: Sequence[Any], timeout_s: float) -> int:
+        """Record the request in the ledger, and return the number that the nodes will acknowledge."""
+        try:
+            number: int = self._ledger.command(command, timeout_s=timeout_s)
+        except NoQuorum as error:
+            raise Unavailable(f"nothing was cancelled: {error}") from error
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"the tasks may or may not have been cancelled, so cancel them again: {error}") from error
+        return number
+
+    def _await_acks(self, number: int, timeout_s: float) -> list[int]:
+        """Wait until all open sessions have acknowledged cancellation `number`, and return those that have not."""
+        deadline, pause_s = time.monotonic() + timeout_s, PAUSE_S
+        while True:
+            open_sessions = [one.number for one in self._ledger.sessions() if one.open]
+            unacknowledged = unacknowledged_sessions(self._table.state, number, open_sessions)
+            if not unacknowledged or time.monotonic() >= deadline:
+                return unacknowledged
+            time.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, PAUSE_MAX_S)
+
+    def _mark(self, keys: Sequence[int], deadline: float) -> None:
+        """Mark keys as cancelled. The ledger skips those that were claimed or executed in the meantime."""
+        if not keys:
+            return
+        try:
+            self._ledger.cancel(keys, timeout_s=max(0.1, deadline - time.monotonic()))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(
+                f"no node will run these tasks, but they are not yet marked as cancelled, so cancel them again: {error}"
+            ) from error
+        self._history.cancelled(keys)
+
+    def _ledger_facts(self, keys: Sequence[int]) -> list[LedgerFacts]:
+        """Return each key's outcome and claim, and the lowest key that was never issued."""
+        claims = self._ledger.claims(keys)  # read first: a claim is gone when its key is executed
+        high_water = self._ledger.high_water()
+        return [
+            LedgerFacts(key=key, outcome=self._ledger.outcome(key), claim=claim, high_water=high_water)
+            for key, claim in zip(keys, claims, strict=True)
+        ]

@@ -1,1 +1,0 @@
-"""The handlers of a node: their sources, labels and renames."""

@@ -1,0 +1,1 @@
+"""The dead-letter queue: `dead.py` lists, retries and discards its tasks."""

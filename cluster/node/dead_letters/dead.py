@@ -1,0 +1,284 @@
+"""Lists the dead-letter queue page by page, and retries or discards its tasks in bulk.
+
+The dead-letter queue is a Kafka topic. A dead task is *settled* by appending a record to that topic, which says that
+the task was retried or discarded. Each task is identified by its *key*, an integer ID. A record is also identified by
+its partition and offset, which the API calls its `place`.
+
+A retry is a new task with its own key. No task may be retried twice, even if the command is interrupted and run again
+on another node. A retry therefore takes three steps (`docs/decisions/0012-dead-tasks-are-settled.md`):
+
+1. Bind a new key to the dead key in the *ledger*, the state that Raft replicates (`KeyService`). The first binding
+   wins, so a repeated command gets the same new key.
+2. Store the new task in Kafka. Its *envelope* (the decoded record) names the dead key in `retry_of`.
+3. Settle the dead task.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from typing import Protocol
+
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.dead_letters.bulk_settlement import HELD_BACK, BulkSettlement, in_order_of_death
+from quorate.cluster.node.dead_letters.dead_search import (
+    FINAL_FAILURES,
+    DeadSearch,
+    FoundDead,
+    first_offsets,
+    retry_of_dead,
+)
+from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, ToStore, bind_and_store
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
+from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.log.records import parse_place
+from quorate.cluster.values.log.topics import dead_topic
+from quorate.cluster.values.task import Submitted
+from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
+from quorate.consensus import ConsensusError, KeyService
+
+_log = logging.getLogger(__name__)
+
+SCAN_S = 3.0  # the longest that one call scans
+PAGE_TASKS_MAX = 500
+PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
+CATCH_UP_S = 2.0
+# When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
+COUNTED_KEYS_MAX = 1000
+RETRY_BINDING_TTL_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _ScanResult:
+    found: list[FoundDead]
+    cursor: str
+    looked: int  # the number of records before `cursor`
+    total: int  # the number of records in the topic
+
+
+class DeadIndex(Protocol):
+    """The part of `ResultReader` that indexes the dead-letter topic."""
+
+    def is_settled(self, key: int, position_text: str) -> bool: ...
+    def unsettled_dead(self, keys_max: int) -> tuple[int, list[int]]: ...
+    def dead_positions(self, keys: Sequence[int]) -> dict[int, tuple[int, int] | None]: ...
+    def has_read_all_dead(self, timeout_s: float) -> bool: ...
+
+
+class DeadTasks:
+    """The dead-letter calls of the API. Thread-safe. `producer` must use `acks=all`."""
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        ledger: KeyService,
+        results: DeadIndex,
+        submits: Submits,
+        producer: TaskProducer,
+    ) -> None:
+        self._kafka, self._topic = kafka, dead_topic(prefix)
+        self._ledger, self._results, self._submits, self._producer = ledger, results, submits, producer
+        self._lock = threading.Lock()
+        self._counters = {"dead_retried": 0, "dead_discarded": 0}
+
+    def page(
+        self, dead_filter: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float
+    ) -> DeadPage:
+        scan = self._scan(dead_filter, cursor, limit, timeout_s)
+        views = [one.view if with_arguments else replace(one.view, arguments=None) for one in scan.found]
+        return DeadPage(tasks=tuple(views), cursor=scan.cursor, looked=scan.looked, total=scan.total)
+
+    def settle(
+        self, verb: str, dead_filter: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
+    ) -> SettledPage:
+        """Retry or discard one page of dead tasks. Raises `Refused`, `Unavailable`.
+
+        Tasks that are already settled are skipped. If the filter lists one by key or place, it is reported with an
+        error. Unless they are listed, tasks submitted since the first page are skipped too, such as retries that have
+        died again.
+        """
+        if verb not in tuple(Verb):
+            raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
+        deadline = time.monotonic() + timeout_s
+        bulk = BulkSettlement.from_cursor(cursor, int(time.time() * 1000))
+        scan = self._scan(dead_filter, bulk.position, limit, timeout_s, submitted_before_ms=bulk.started_ms)
+        views = [
+            SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
+            for one in scan.found
+            if one.view.settled
+        ]
+        unsettled = [one for one in scan.found if not one.view.settled]
+        if Verb(verb) is Verb.RETRY:
+            views += self._retry(unsettled, bulk, who, deadline)
+        else:
+            settled = [(one, 0) for one in unsettled]  # a discarded task has no new key
+            views += self._store_settlements(Verb.DISCARD, settled, who, deadline)
+        cursor = bulk.cursor_at(scan.cursor)
+        return SettledPage(tasks=tuple(views), cursor=cursor, looked=scan.looked, total=scan.total)
+
+    @property
+    def counters(self) -> dict[str, int]:
+        """`dead_open` is the number of dead tasks that were neither retried nor discarded."""
+        return {**self._counters, "dead_open": self._unsettled_count()}
+
+    def _unsettled_count(self) -> int:
+        count, keys = self._results.unsettled_dead(COUNTED_KEYS_MAX)
+        return sum(map(self._is_dead, keys)) if count <= COUNTED_KEYS_MAX else count
+
+    def _is_dead(self, key: int) -> bool:
+        """Check the ledger, because a task can have a dead record and still have succeeded later."""
+        return self._ledger.outcome(key) in FINAL_FAILURES
+
+    def _scan(
+        self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
+    ) -> _ScanResult:
+        """Search the topic from `cursor` until the page is full or time is up. Raises `Refused`, `Unavailable`."""
+        if dead_filter.outcome not in ("", *FINAL_FAILURES):
+            raise Refused(f"unknown outcome {dead_filter.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+        if cursor and parse_place(cursor) is None:
+            raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
+        positions = [place for text in dead_filter.places if (place := parse_place(text)) is not None]
+        if len(positions) < len(dead_filter.places):
+            raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
+        if not self._results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
+            raise Unavailable(
+                "this node has not finished reading the dead-letter queue: try again, or use another node"
+            )
+        self._catch_up_with_ledger(min(timeout_s, CATCH_UP_S))
+        until = time.monotonic() + min(SCAN_S, timeout_s / 2)
+        search = DeadSearch(
+            query=dead_filter,
+            limit=max(1, min(limit, PAGE_TASKS_MAX)),
+            outcome_of=lambda key: self._ledger.outcome(key) or "",
+            is_settled=self._results.is_settled,
+            submitted_before_ms=submitted_before_ms,
+        )
+        # If the filter names keys or places, start at their known offsets instead of reading everything.
+        start_offsets = (
+            first_offsets(self._results.dead_positions(dead_filter.keys), positions) if search.names_records else None
+        )
+        size_bytes, match_count = 0, 0
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+            next_cursor = ""
+            for record in topic.records(cursor, start_offsets):
+                search.scan(record)
+                if len(search.found) > match_count:  # this record matched
+                    match_count, size_bytes = len(search.found), size_bytes + len(record.value)
+                if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
+                    next_cursor = f"{record.partition}:{record.offset + 1}"
+                    break
+            return _ScanResult(
+                found=list(search.found.values()),
+                cursor=next_cursor,
+                looked=topic.count_before(next_cursor),
+                total=topic.total,
+            )
+
+    def _catch_up_with_ledger(self, timeout_s: float) -> None:
+        """Catch up with the ledger, to see every task that any node reports as dead. Without a quorum, go on."""
+        try:
+            self._ledger.barrier(timeout_s=timeout_s)
+        except (ConsensusError, TimeoutError) as error:
+            _log.debug("dead_tasks_without_barrier why=%s", error)
+
+    def _retry(self, found: Sequence[FoundDead], bulk: BulkSettlement, who: str, deadline: float) -> list[SettledView]:
+        """Store a new task for each dead one, and then settle those whose new task was stored."""
+        views: list[SettledView] = []
+        retries: list[tuple[FoundDead, str, bytes]] = []
+        for one in in_order_of_death(found):
+            topic_and_record = HELD_BACK if bulk.is_held_back(one) else self._prepare_retry(one)
+            if isinstance(topic_and_record, str):
+                bulk.hold_back_after(one)
+                views.append(SettledView(key=one.view.key, place=one.view.place, error=topic_and_record))
+            else:
+                retries.append((one, *topic_and_record))
+        until_ms = int((time.time() + RETRY_BINDING_TTL_S) * 1000)
+        new_keys = self._submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
+        stored = bind_and_store(
+            self._ledger,
+            self._producer,
+            [
+                ToStore(
+                    value=f"{DEAD_VALUE}{one.view.key}",
+                    key=key,
+                    until_ms=until_ms,
+                    topic=topic,
+                    record=record,
+                    order=one.order,
+                )
+                for key, (one, topic, record) in zip(new_keys, retries, strict=True)
+            ],
+            timeout_s=max(0.1, deadline - time.monotonic()),
+        )
+        settled = []
+        for (one, _, _), result in zip(retries, stored, strict=True):
+            if result.error is None:
+                settled.append((one, result.key))
+            else:
+                bulk.hold_back_after(one)
+                views.append(
+                    SettledView(key=one.view.key, place=one.view.place, new_key=result.key, error=result.error)
+                )
+        return views + self._store_settlements(Verb.RETRY, settled, who, deadline)
+
+    def _prepare_retry(self, one: FoundDead) -> tuple[str, bytes] | str:
+        """Return the topic and record of a task's retry, or the reason why it cannot be retried."""
+        envelope = one.envelope
+        if envelope is None:
+            return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
+        envelope = replace(envelope, handler=self._submits.resolve_rename(envelope.handler))
+        try:
+            prepared = self._submits.prepare_retry(
+                retry_of_dead(envelope, one.view.key, int(time.time() * 1000)), one.priority
+            )
+        except RecordError as error:
+            return str(error)
+        return (prepared.error or prepared.code) if isinstance(prepared, Submitted) else prepared
+
+    def _store_settlements(
+        self, verb: Verb, settled: Sequence[tuple[FoundDead, int]], who: str, deadline: float
+    ) -> list[SettledView]:
+        """Write a settlement record for each dead task, which comes with the key of its retry or 0."""
+        at_ms = int(time.time() * 1000)
+        # A settlement must follow its dead record, whose partition does not always follow from its key.
+        reasons: list[str | None] = []
+        settled = sorted(settled, key=lambda pair: pair[0].partition)
+        for partition, pairs in groupby(settled, key=lambda pair: pair[0].partition):
+            records = [
+                (
+                    self._topic,
+                    encode_key(one.view.key) if one.view.key else b"",
+                    encode_settlement(
+                        Settlement(verb=verb, place=one.view.place, who=who or "unknown", at_ms=at_ms, new_key=new_key)
+                    ),
+                )
+                for one, new_key in pairs
+            ]
+            timeout_s = max(0.1, deadline - time.monotonic())
+            reasons += self._producer.produce_many(records, timeout_s=timeout_s, partition=partition)
+        stored_count = sum(reason is None for reason in reasons)
+        with self._lock:
+            self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += stored_count
+        if stored_count:
+            keys = [one.view.key or one.view.place for one, _ in settled]
+            _log.info("dead_tasks_settled verb=%s who=%s count=%d first=%s", verb.value, who, stored_count, keys[0])
+        return [
+            SettledView(
+                key=one.view.key,
+                place=one.view.place,
+                new_key=new_key,
+                error=""
+                if reason is None
+                else f"Kafka did not record the retry or discard ({reason}): run the command again",
+            )
+            for (one, new_key), reason in zip(settled, reasons, strict=True)
+        ]

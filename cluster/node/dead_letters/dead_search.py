@@ -1,0 +1,240 @@
+"""Searches the dead-letter topic for the records that match an operator's query.
+
+The caller passes the topic's records to `DeadSearch.scan` in order. They are of two types. A *dead record* holds a task
+that failed permanently, or a Kafka record that could not be decoded as a task. A *settlement* says that an operator has
+retried or discarded an earlier dead record.
+
+A task is identified by its integer ID, its *key*, and is returned at most once. An undecodable record has no key, so it
+is identified by its *place* in the topic, the string "PARTITION:OFFSET". Settled records are skipped, unless the query
+names their key or place.
+
+A dead record alone does not prove that its task is dead: the node may have died right after writing it, and the task
+may have succeeded later. So a task is returned only if the *ledger*, the state that Raft replicates, has its outcome as
+dead or abandoned.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.dead_record import Attempt, DeadRecord, Settlement, decode_dead, read_attempts
+from quorate.cluster.values.formats.envelope import (
+    EARLIER_RETRY_OF,
+    EXPIRES,
+    GUARANTEE,
+    ORIGINAL_GUARANTEE,
+    RETRY_OF,
+    Envelope,
+    decode_envelope,
+    decode_key,
+    retried_keys_of,
+)
+from quorate.cluster.values.log.records import StoredRecord
+from quorate.cluster.values.log.topics import PRIORITIES
+from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView
+
+HISTORY = "history"  # the envelope option that lists the attempts before the last one
+DEFAULT_PRIORITY = "normal"
+FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
+# The text shown for a settled record until the scan reaches its settlement, which has the details.
+SETTLED_PLACEHOLDER = "settled"
+# The options that failed attempts have added to a task's envelope, the content of its Kafka record.
+ATTEMPT_OPTIONS = (
+    HISTORY,
+    "traceback",
+    "failures",
+    "uncounted",
+    "node_deaths",
+    "suspect",
+    "claimed",
+    "promised",
+    "due_ms",
+)
+# These are not copied from a dead task to its retry.
+OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF, EARLIER_RETRY_OF)
+# A retry names at most this many of the dead tasks before it. Each costs an exactly-once task one call of its check.
+RETRIED_KEYS_MAX = 100
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FoundDead:
+    """A matching record. `envelope` is None if it is not a task, and `priority` is that of its original topic."""
+
+    view: DeadView
+    envelope: Envelope | None
+    priority: str = DEFAULT_PRIORITY
+    partition: int = 0  # in the dead-letter topic
+
+    @property
+    def order(self) -> int:
+        """The digest of the task's order key, or 0."""
+        return 0 if self.envelope is None else self.envelope.order
+
+
+@dataclass(slots=True, kw_only=True)
+class DeadSearch:
+    """The state of one search.
+
+    Attributes:
+        query: The filters that a record must pass.
+        outcome_of: Returns the ledger's outcome for a key, or "".
+        is_settled: Returns whether a key or place is already known to be settled, before the scan finds its settlement.
+        submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them. A bulk
+            retry passes its start time, so that it does not pick up its own retries if they fail again.
+        found: The matches so far, by key, or by place if they have no key.
+    """
+
+    query: DeadFilter
+    limit: int
+    outcome_of: Callable[[int], str]
+    is_settled: Callable[[int, str], bool]
+    submitted_before_ms: int | None = None
+    found: dict[int | str, FoundDead] = field(default_factory=dict)
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.found) >= self.limit
+
+    @property
+    def names_records(self) -> bool:
+        """Whether the query names specific keys or places."""
+        return bool(self.query.keys or self.query.places)
+
+    def scan(self, record: StoredRecord) -> None:
+        """Examine the next record of the topic."""
+        match decode_dead(record.value):
+            case Settlement() as settlement:
+                self._apply_settlement(record, settlement)
+            case DeadRecord() as dead:
+                self._add_if_matching(record, dead)
+
+    def _apply_settlement(self, record: StoredRecord, settlement: Settlement) -> None:
+        """Apply a settlement. It follows its dead record in the topic, so that record may already have been found."""
+        for identity in (_key_or_zero(record), settlement.place):
+            if identity in self.found:
+                one = self.found[identity]
+                view = replace(one.view, settled=settlement.sentence(), retried_as=settlement.new_key)
+                self.found[identity] = replace(one, view=view)
+
+    def _add_if_matching(self, record: StoredRecord, dead: DeadRecord) -> None:
+        """Add a dead record to `found` if it passes every filter."""
+        query = self.query
+        key, envelope = _decode_task(record, dead)
+        if self.names_records and key not in query.keys and record.place not in query.places:
+            return
+        if record.stored_ms < query.since_ms or query.error.casefold() not in dead.reason.casefold():
+            return
+        before_ms = self.submitted_before_ms
+        if not self.names_records and envelope and before_ms is not None and envelope.submitted_ms >= before_ms:
+            return
+        if query.handler and (envelope is None or envelope.handler != query.handler):
+            return
+        outcome = self.outcome_of(key) if key else ""
+        if key and outcome not in FINAL_FAILURES:
+            return
+        if query.outcome and outcome != query.outcome:
+            return
+        is_settled = self.is_settled(key, record.place)
+        if is_settled and not self.names_records:
+            return
+        identity: int | str = key or record.place
+        if identity in self.found:
+            return
+        view = replace(
+            _view(key, record, dead, envelope), outcome=outcome, settled=SETTLED_PLACEHOLDER if is_settled else ""
+        )
+        priority = dead.topic.rpartition(".")[2]
+        self.found[identity] = FoundDead(
+            view=view,
+            envelope=envelope,
+            priority=priority if priority in PRIORITIES else DEFAULT_PRIORITY,
+            partition=record.partition,
+        )
+
+
+def task_key_of(key: bytes, dead: DeadRecord) -> int:
+    """Return the task key of a dead record, or 0 if the record is not a task."""
+    return _decode_task(StoredRecord(0, 0, 0, key, b""), dead)[0]
+
+
+def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
+    """Return the envelope of a new task that retries the dead task `key`."""
+    options = {name: value for name, value in envelope.options.items() if name not in OPTIONS_NOT_RETRIED}
+    # If renaming the handler has overwritten the delivery guarantee, restore the submit's own.
+    if ORIGINAL_GUARANTEE in envelope.options:
+        options = {name: value for name, value in options.items() if name != GUARANTEE}
+        options |= {GUARANTEE: envelope.options[ORIGINAL_GUARANTEE]} if envelope.options[ORIGINAL_GUARANTEE] else {}
+    if earlier := retried_keys_of(envelope.options):
+        options[EARLIER_RETRY_OF] = list(earlier[: RETRIED_KEYS_MAX - 1])
+    return Envelope(
+        handler=envelope.handler,
+        kind=envelope.kind,
+        arguments=envelope.arguments,
+        submitted_ms=now_ms,
+        options={**options, RETRY_OF: key},
+    )
+
+
+def first_offsets(
+    key_positions: Mapping[int, tuple[int, int] | None], named_positions: list[tuple[int, int]]
+) -> dict[int, int] | None:
+    """Return the offset at which to start the search in each partition, or None if all records must be searched.
+
+    A position is a (partition, offset) pair. `key_positions` has the position of each key that the query names, or None
+    if it is unknown. `named_positions` are the places that the query names, parsed.
+    """
+    first: dict[int, int] = {}
+    for position in (*key_positions.values(), *named_positions):
+        if position is None:
+            return None
+        partition, offset = position
+        first[partition] = min(first.get(partition, offset), offset)
+    return first
+
+
+def _key_or_zero(record: StoredRecord) -> int:
+    try:
+        return decode_key(record.key)
+    except RecordError:
+        return 0
+
+
+def _decode_task(record: StoredRecord, dead: DeadRecord) -> tuple[int, Envelope | None]:
+    """Return the key and envelope of a dead record, or `(0, None)` if it is not a task."""
+    try:
+        return decode_key(record.key), decode_envelope(dead.value)
+    except RecordError:
+        return 0, None
+
+
+def _view(key: int, record: StoredRecord, dead: DeadRecord, envelope: Envelope | None) -> DeadView:
+    if envelope is None:
+        return DeadView(
+            key=0,
+            place=record.place,
+            handler="",
+            kind="",
+            submitted_ms=0,
+            died_ms=record.stored_ms,
+            error=dead.reason,
+            attempts=attempt_views(dead.attempts),
+        )
+    retry_of = envelope.options.get(RETRY_OF, 0)
+    return DeadView(
+        key=key,
+        place=record.place,
+        handler=envelope.handler,
+        kind=envelope.kind,
+        submitted_ms=envelope.submitted_ms,
+        died_ms=record.stored_ms,
+        error=dead.reason,
+        retry_of=retry_of if isinstance(retry_of, int) else 0,
+        attempts=attempt_views(dead.attempts or read_attempts(envelope.options.get(HISTORY))),
+        arguments=envelope.arguments,
+    )
+
+
+def attempt_views(attempts: tuple[Attempt, ...]) -> tuple[AttemptView, ...]:
+    return tuple(AttemptView(**one._asdict()) for one in attempts)

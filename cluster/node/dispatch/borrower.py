@@ -1,0 +1,177 @@
+"""Borrows tasks from the nodes that own them, when this node has free workers. `lender.py` is the other side.
+
+A node *owns* the tasks in its Kafka partitions. A *queue* is the tasks with the same handler, priority, tenant and
+similar properties. The nodes exchange these messages, any of which may be lost:
+
+    Offers   owner -> borrower   how many tasks of each queue are waiting
+    Ask      borrower -> owner   a numbered request for some tasks of one queue
+    Loan     owner -> borrower   the answer: the records that are lent, under the request's number
+    Settle   borrower -> owner   which offsets of a loan are finished, and which are returned unfinished
+    Holding  borrower -> owner   which loans are still in progress
+
+This module does no I/O: it returns the messages to send as `Send`. A node asks only for tasks that it can start, and
+never lends a borrowed task onward.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+
+from quorate.cluster.node.dispatch.instructions import Send
+from quorate.cluster.node.dispatch.loan_messages import (
+    SILENCE_S,
+    STATUS_EVERY_S,
+    Ask,
+    Holding,
+    Loan,
+    Offers,
+    Settle,
+    encode_message,
+)
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordOrigin, Source
+
+ASK_TIMEOUT_S = 0.5  # worker slots are reserved for an unanswered request for this long
+ASKS_PER_PEER_MAX = 4
+
+
+@dataclass(slots=True)
+class _OpenLoan:
+    """A loan in progress.
+
+    Attributes:
+        peer: The node that lent the records.
+        open: The number of records that are neither finished nor returned.
+        finished, returned: The offsets that were settled in each way.
+        reported: How many entries of `finished` and of `returned` have been sent to the peer.
+    """
+
+    peer: str
+    open: int
+    finished: list[int] = field(default_factory=list)
+    returned: list[int] = field(default_factory=list)
+    reported: tuple[int, int] = (0, 0)
+
+
+class Borrower:
+    """The other nodes' offers, and this node's unanswered requests and loans in progress.
+
+    Requests are numbered from `first_number`, which must differ between processes.
+
+    Attributes:
+        asks: The unanswered requests by number, each as `(peer, request, deadline)`.
+        woken: An ordered set of the queues with new offers, which the caller may now `ask` for. The caller clears it.
+    """
+
+    def __init__(self, first_number: int) -> None:
+        self.asks: dict[int, tuple[str, Ask, float]] = {}
+        self.woken: dict[QueueId, None] = {}
+        self._offers: dict[str, dict[QueueId, int]] = {}  # task counts by peer and queue
+        self._offered_at_s: dict[str, float] = {}
+        self._loans: dict[int, _OpenLoan] = {}
+        self._unreported: dict[int, None] = {}  # the numbers of the loans with offsets settled since the last report
+        self._numbers = count(first_number)
+        self._next_status_s = 0.0
+
+    def offered_in(self, queue: QueueId) -> int:
+        return sum(offers.get(queue, 0) for offers in self._offers.values())
+
+    def offered(self) -> Counter[tuple[str, str]]:
+        """Return the number of tasks on offer by handler and kind."""
+        found: Counter[tuple[str, str]] = Counter()
+        for offers in self._offers.values():
+            for queue, tasks in offers.items():
+                found[queue.handler, queue.kind] += tasks
+        return found
+
+    def loans(self) -> Collection[int]:
+        """Return the numbers of the loans in progress."""
+        return self._loans.keys()
+
+    def receive_offers(self, peer: str, offers: Offers, now: float) -> None:
+        self._offers[peer], self._offered_at_s[peer] = dict(offers.queues), now
+        self.woken |= dict.fromkeys(self._offers[peer])
+
+    def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
+        """Request up to `tasks` tasks from the node that offers the most of this queue.
+
+        Return the number requested and the message to send, or None if no node can be asked.
+        """
+        pending = Counter(peer for peer, _, _ in self.asks.values())
+        offered, peer = max(
+            (
+                (offers.get(queue, 0), peer)
+                for peer, offers in self._offers.items()
+                if pending[peer] < ASKS_PER_PEER_MAX
+            ),
+            default=(0, ""),
+        )
+        if not offered:
+            return None
+        ask = Ask(next(self._numbers), queue, min(tasks, offered))
+        self._offers[peer][queue] -= ask.tasks
+        self.asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
+        return ask.tasks, Send(peer, encode_message(ask))
+
+    def accept(self, peer: str, loan: Loan) -> tuple[Ask | None, RecordOrigin]:
+        """Record the answer to a request.
+
+        Return the request, or None if the answer came too late, and the `RecordOrigin` that identifies the lent records.
+        A late loan is recorded too, so that the caller can return its records.
+        """
+        asked_peer, ask, _ = self.asks.get(loan.number, (None, None, None))
+        if asked_peer == peer:
+            del self.asks[loan.number]
+        else:
+            ask = None
+        if ask is not None and peer in self._offers:
+            self._offers[peer][ask.queue] = loan.remaining
+            self.woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
+        if loan.offsets:
+            self._loans[loan.number] = _OpenLoan(peer, len(loan.offsets))
+        queue = QueueId("") if ask is None else ask.queue
+        return ask, RecordOrigin(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
+
+    def settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
+        """Record borrowed offsets as finished or returned. `origin.assignment` is the loan's number."""
+        open_loan = self._loans[origin.assignment]
+        (open_loan.finished if is_finished else open_loan.returned).extend(offsets)
+        open_loan.open -= len(offsets)
+        self._unreported[origin.assignment] = None
+
+    def expire(self, now: float) -> list[Ask]:
+        """Forget the offers of silent nodes, and return the requests that were not answered in time."""
+        late = [self.asks.pop(number) for number, (_, _, until_s) in list(self.asks.items()) if now >= until_s]
+        silent = [peer for peer, offered_at_s in self._offered_at_s.items() if now - offered_at_s > SILENCE_S]
+        for peer in (*silent, *(peer for peer, _, _ in late)):
+            self._offers.pop(peer, None)
+            self._offered_at_s.pop(peer, None)
+        return [ask for _, ask, _ in late]
+
+    def report(self, now: float) -> list[Send]:
+        """Report to the owners what was settled, and at regular intervals which loans are still in progress."""
+        messages = []
+        for number in self._unreported:
+            open_loan = self._loans[number]
+            finished_sent, returned_sent = open_loan.reported
+            settle = Settle(number, open_loan.finished[finished_sent:], open_loan.returned[returned_sent:])
+            messages.append(Send(open_loan.peer, encode_message(settle)))
+            open_loan.reported = len(open_loan.finished), len(open_loan.returned)
+            if not open_loan.open:
+                del self._loans[number]
+        self._unreported.clear()
+        if self._loans and now >= self._next_status_s:
+            self._next_status_s = now + STATUS_EVERY_S
+            by_peer: dict[str, list[int]] = {}
+            for number, open_loan in self._loans.items():
+                by_peer.setdefault(open_loan.peer, []).append(number)
+                # Repeat the returned offsets. If their first report was lost, those tasks would otherwise wait until
+                # the loan's longest task has finished.
+                if open_loan.returned:
+                    settle = Settle(number, finished=(), returned=open_loan.returned)
+                    messages.append(Send(open_loan.peer, encode_message(settle)))
+            messages += [Send(peer, encode_message(Holding(numbers))) for peer, numbers in by_peer.items()]
+        return messages

@@ -1,0 +1,148 @@
+"""Keeps the tasks of a batch handler in the index until there are enough for a call, or they have waited long enough.
+
+Tasks that wait here have no claim, use no share of a limit, and are not lost with the node. All queues of one handler
+and kind fill the same batches, together with the tasks that other nodes offer.
+
+The tasks of a call reach the executor in several parts, for example one for each loan. The executor collects the parts
+until none has arrived for `GATHER_GAP_S`, which is therefore deducted from the wait here.
+"""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from dataclasses import dataclass, field
+from heapq import heappop, heappush
+
+from quorate.cluster.node.dispatch.borrower import Borrower
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.instructions import NodeState
+from quorate.cluster.node.dispatch.subqueue import Subqueue
+from quorate.cluster.node.retries.retry_record import setbacks_of
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.log.queues import QueueId
+from quorate.executor.lanes.handler_queue import CALL_BYTES_MAX
+
+GATHER_GAP_S = 0.1
+
+HandlerKind = tuple[str, str]
+
+
+@dataclass(slots=True)
+class _Batch:
+    """A batch that is filling: the tasks and bytes of each queue that was held back, their totals, and its deadline."""
+
+    queues: dict[QueueId, tuple[int, float]] = field(default_factory=dict)
+    tasks: int = 0
+    size_bytes: float = 0.0
+    due_s: float = math.inf
+
+
+class Filling:
+    """The batches that are filling. `queue in filling` is true for a queue that is held back.
+
+    The caller sets such a queue aside. It appears in `Index.woken` when it gains tasks or its batch may start.
+    """
+
+    def __init__(self, index: Index, borrower: Borrower, node: NodeState) -> None:
+        self._index, self._borrower, self._node = index, borrower, node
+        self._batches: dict[HandlerKind, _Batch] = {}
+        self._released: dict[HandlerKind, tuple[int, set[QueueId]]] = {}  # how many tasks may start, and their queues
+        self._deadlines: list[tuple[float, HandlerKind]] = []  # a heap, in which some entries are outdated
+
+    def __contains__(self, queue: object) -> bool:
+        batch = self._batches.get((queue.handler, queue.kind)) if isinstance(queue, QueueId) else None
+        return batch is not None and queue in batch.queues
+
+    @property
+    def next_s(self) -> float | None:
+        """When `poll` is next due."""
+        return self._deadlines[0][0] if self._deadlines else None
+
+    def applies_to(self, queue: QueueId) -> bool:
+        declared = self._node.batch(queue.handler)
+        return declared is not None and declared.wait_s > GATHER_GAP_S
+
+    def allow(self, queue: QueueId, wanted: int, now: float, wall_ms: int) -> int:
+        """Return how many of `wanted` tasks may be taken from the queue. Report those that were taken to `took`."""
+        declared, name = self._node.batch(queue.handler), (queue.handler, queue.kind)
+        if declared is None or declared.wait_s <= GATHER_GAP_S:
+            return wanted
+        if name not in self._released:
+            batch = self._batches.setdefault(name, _Batch())
+            self._count(queue, batch, declared.wait_s - GATHER_GAP_S, now, wall_ms)
+            if not batch.tasks:
+                del self._batches[name]
+                return wanted  # the caller finds the queue empty
+            if now >= batch.due_s or batch.size_bytes >= CALL_BYTES_MAX:
+                self._release(name, batch.tasks)
+            elif batch.tasks >= declared.size:
+                self._release(name, batch.tasks - batch.tasks % declared.size)
+            else:
+                return 0
+            # This queue is being served. If its tasks cannot start after all, waking it would cause a busy loop.
+            self._index.woken.pop(queue, None)
+        allowed, queues = self._released[name]
+        queues.add(queue)
+        return min(wanted, allowed)
+
+    def took(self, queue: QueueId, taken: int) -> None:
+        """Record that tasks were taken from a queue. 0 means that it has no more for now."""
+        name = queue.handler, queue.kind
+        if name in self._released:
+            allowed, queues = self._released.pop(name)
+            if not taken:
+                queues.discard(queue)
+            if allowed > taken and queues:
+                self._released[name] = allowed - taken, queues
+
+    def still_owed(self, queue: QueueId, tasks: int) -> None:
+        """Let these tasks start without another wait. They were asked for, but did not fit into the loan."""
+        if tasks > 0 and self.applies_to(queue):
+            allowed, queues = self._released.get((queue.handler, queue.kind), (0, set()))
+            self._released[queue.handler, queue.kind] = allowed + tasks, queues | {queue}
+
+    def poll(self, now: float) -> None:
+        """Release the batches that have waited long enough."""
+        while self._deadlines and self._deadlines[0][0] <= now:
+            due_s, name = heappop(self._deadlines)
+            if (batch := self._batches.get(name)) is not None and batch.due_s == due_s:
+                self._release(name, batch.tasks)
+
+    def prune(self) -> None:
+        """Forget the released batches whose tasks have left in another way, such as a loan or a purge."""
+        self._released = {
+            name: (allowed, queues)
+            for name, (allowed, queues) in self._released.items()
+            if any(self._index.waiting_in(queue) or self._borrower.offered_in(queue) for queue in queues)
+        }
+
+    def _count(self, queue: QueueId, batch: _Batch, hold_s: float, now: float, wall_ms: int) -> None:
+        """Update the queue's part of the batch, and bring the deadline forward if its tasks require that."""
+        subqueues = [each for each in self._index.subqueues_of(queue) if each.waiting]
+        tasks = sum(each.waiting for each in subqueues) + self._borrower.offered_in(queue)
+        size_bytes = sum(each.waiting * each.record_bytes for each in subqueues)
+        tasks_before, bytes_before = batch.queues.pop(queue, (0, 0.0))
+        batch.tasks += tasks - tasks_before
+        batch.size_bytes += size_bytes - bytes_before
+        if not tasks:
+            return
+        batch.queues[queue] = tasks, size_bytes
+        waited_s = max((wall_ms - each.since_ms for each in subqueues), default=0) / 1000
+        due_s = now if any(map(_has_setbacks, subqueues)) else now + hold_s - max(0.0, waited_s)
+        if due_s < batch.due_s - GATHER_GAP_S / 10:  # the two clocks are read at slightly different times
+            batch.due_s = due_s
+            heappush(self._deadlines, (due_s, (queue.handler, queue.kind)))
+
+    def _release(self, name: HandlerKind, tasks: int) -> None:
+        queues = self._batches.pop(name).queues
+        self._released[name] = tasks, set(queues)
+        self._index.woken |= dict.fromkeys(queues)
+
+
+def _has_setbacks(subqueue: Subqueue) -> bool:
+    """Return whether the first task comes from a failed call. It runs in a smaller batch, so waiting would not help."""
+    with suppress(RecordError):
+        return setbacks_of(decode_envelope(subqueue.first_body()).options) > 0
+    return False

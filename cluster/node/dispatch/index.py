@@ -1,0 +1,342 @@
+"""The index of all unfinished tasks in the partitions that a node owns, and the cache of their bodies.
+
+A node scans each of its Kafka partitions in offset order, but runs the tasks in a different order. The index therefore
+sorts the scanned tasks into *queues*: tasks with the same handler, priority, tenant and other fields of `QueueId`. The
+part of a queue that lies in one partition is a `Subqueue`. A task waits there until the dispatcher takes it, and stays
+in the index until the dispatcher completes it. The dispatcher may instead give the task back, to wait again.
+
+A backlog can be much larger than memory. The index keeps the offsets of all unfinished tasks, but caches only some of
+their *bodies* (record keys and values). In a subqueue, the bitmap `open` has the offsets of the unfinished tasks, and
+`uncached` those of the waiting tasks without a cached body.
+
+Bodies are cached as they are scanned. When the cache is full, the subqueues with the most bodies drop their last ones,
+so a short queue never waits for Kafka. Dropped bodies are read again shortly before the dispatcher needs them.
+
+Partitions are identified by *assignment*: a number for one period in which this node owns the partition.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+
+from pyroaring import BitMap64
+
+from quorate.cluster.node.dispatch.instructions import Vanished
+from quorate.cluster.node.dispatch.partition import Partition
+from quorate.cluster.node.dispatch.subqueue import PREFETCH_BYTES, PrefetchQueue, Subqueue, among
+from quorate.cluster.values.formats.log_record import RecordGroup, header_of
+from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
+from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
+from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
+
+# If a partition's previous owner died, it may have been running the first tasks of each subqueue. This many of them are
+# treated as *suspects*, which may already have started.
+SUSPECTS_MAX = 500
+READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
+PROTECTED_S = 1.0  # a queue that was served or read this recently keeps its prefetched bodies
+EVICT_TO = 0.9  # eviction shrinks the cache to this fraction of its limit, so that evictions are rare
+KAFKA_RECORD_BYTES = 20  # the key and framing of a record in the log
+
+
+class Index:
+    """All owned partitions, by assignment and by queue.
+
+    Attributes:
+        partitions: The partitions by assignment number.
+        queues: The subqueues, as `queues[handler, priority][queue][assignment]`.
+        waiting: The number of waiting tasks by handler and kind (a named subset of the handler's tasks).
+        woken: Queues that have gained tasks or bodies. The caller clears this.
+        to_prefetch: Subqueues that may need bodies.
+        cache_bytes: The size limit of the body cache.
+        cached_bytes: The current size of the cache, which is the sum of the subqueues' `cached_bytes`. Every method
+            that changes a subqueue's cache adds the difference here.
+    """
+
+    def __init__(self, cache_bytes: int) -> None:
+        self.partitions: dict[int, Partition] = {}
+        self.queues: dict[tuple[str, str], dict[QueueId, dict[int, Subqueue]]] = {}
+        self.waiting: Counter[tuple[str, str]] = Counter()
+        self.woken: dict[QueueId, None] = {}
+        self.to_prefetch = PrefetchQueue()
+        self.cache_bytes = cache_bytes
+        self.cached_bytes = 0
+        self._to_claim: dict[int, BitMap64] = {}  # by assignment: offsets that another node may have started
+        self._no_eviction_until = float("-inf")
+
+    def subqueues(self) -> Iterator[Subqueue]:
+        return (subqueue for partition in self.partitions.values() for subqueue in partition.subqueues.values())
+
+    def subqueue(self, origin: RecordOrigin) -> Subqueue | None:
+        partition = self.partitions.get(origin.assignment)
+        return None if partition is None else partition.subqueues.get(origin.queue)
+
+    def subqueues_of(self, queue: QueueId) -> list[Subqueue]:
+        """Return the subqueues of a queue, except those in partitions that are being handed over to another node."""
+        subqueues = self.queues.get((queue.handler, queue.priority), {}).get(queue, {})
+        return [subqueue for assignment, subqueue in subqueues.items() if not self.partitions[assignment].is_leaving]
+
+    def waiting_in(self, queue: QueueId) -> int:
+        return sum(subqueue.waiting for subqueue in self.subqueues_of(queue))
+
+    def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
+        """Return a copy of the unfinished offsets of a handler and tenant (its hashed ID). "" matches all."""
+        found: dict[PartitionId, BitMap64] = {}
+        for subqueue in self.subqueues():
+            queue, topic, number, *_ = subqueue.origin
+            if queue.handler and handler in ("", queue.handler) and tenant in ("", queue.tenant):
+                offsets = found.setdefault((topic, number), BitMap64())
+                offsets |= subqueue.open
+        return found
+
+    def size_bytes(self) -> int:
+        """Estimate the memory of the index, without cached bodies."""
+        return sum(
+            INDEX_BYTES_PER_TASK * len(partition.open) + INDEX_BYTES_PER_QUEUE * len(partition.subqueues)
+            for partition in self.partitions.values()
+        )
+
+    def open(self, opened: Opened, now: float) -> None:
+        """Add a newly owned partition, and load its checkpoint if it has one.
+
+        A checkpoint is an earlier owner's list of unfinished offsets, which saves scanning those records again.
+        """
+        partition = self.partitions[opened.partition.assignment] = Partition(opened, now)
+        if opened.checkpoint is None:
+            return
+        for queue, since_ms, record_bytes, offsets in opened.checkpoint.queues:
+            unfinished = offsets.copy()
+            unfinished.remove_range(0, opened.start)
+            if unfinished:
+                subqueue = self._subqueue(partition, queue, now)
+                subqueue.open, subqueue.uncached = unfinished, unfinished.copy()
+                subqueue.since_ms, subqueue.record_bytes = since_ms, record_bytes
+                partition.open |= unfinished
+                self._adjust_waiting(subqueue, len(unfinished))
+        # The scan resumes at the checkpoint's position, and the records before it count as already scanned.
+        scanned_bytes = opened.checkpoint.finished_bytes + partition.live_bytes()
+        partition.advance(opened.checkpoint.position, scanned_bytes)
+
+    def close(self, assignment: int) -> None:
+        """Drop a partition that this node no longer owns, with all its tasks."""
+        partition = self.partitions.get(assignment)
+        if partition is not None:
+            for subqueue in list(partition.subqueues.values()):
+                self._adjust_waiting(subqueue, -subqueue.waiting)
+                self._forget(partition, subqueue)
+            del self.partitions[assignment]
+            self._to_claim.pop(assignment, None)
+
+    def add(self, scanned: Scanned, now: float) -> None:
+        """Add the records that the scan of a partition has just read, as waiting tasks."""
+        partition = self.partitions.get(scanned.partition.assignment)
+        if partition is None:
+            return
+        total_bytes = 0
+        for group in scanned.groups:
+            subqueue, offsets = self._subqueue(partition, group.queue, now), BitMap64(group.offsets)
+            size, bytes_before = sum(map(len, group.values)), subqueue.cached_bytes
+            size += len(offsets) * (len(header_of(group.queue)) + KAFKA_RECORD_BYTES)
+            subqueue.append(group, offsets, size, partition.first_stored_ms(group.keys, scanned.stored_ms))
+            partition.open |= offsets
+            partition.changes += 1
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
+            self._adjust_waiting(subqueue, len(offsets))
+            total_bytes += size
+        partition.advance(scanned.position, total_bytes)
+        self.trim_cache(now)
+
+    def oldest_variant(self, queue: QueueId) -> QueueId:
+        """Return the variant of `queue` that has the oldest cached task, or `queue` itself if it has no cached task.
+
+        A queue has two *variants*, because tasks with and without an expiry time are kept apart (`QueueId.expires`).
+        That split should not affect which task runs first.
+        """
+        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:  # the other variant has no tasks
+            return queue
+        other_variant = queue._replace(expires=not queue.expires)
+        subqueues = (*self.subqueues_of(queue), *self.subqueues_of(other_variant))
+        oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
+        if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue)):
+            return queue
+        return oldest.origin.queue
+
+    def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
+        """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached.
+
+        A task that may have started on another node must be *claimed* before it runs: the caller must obtain the sole
+        right to run it from the Raft group. The result reports two such cases:
+
+        - `must_claim`: One of these tasks was given back, and another node may have started it before that.
+        - `suspect_below`: The partition's previous owner died, and may have been running the tasks below this offset.
+        """
+        subqueues = self.subqueues_of(queue)
+        ready = [subqueue for subqueue in subqueues if subqueue.cached]
+        records = None
+        if ready:
+            subqueue = min(ready, key=attrgetter("since_ms"))
+            # `since_ms` is when the subqueue's oldest waiting task was stored. Convert it to the monotonic clock.
+            stored_s = now - max(0, wall_ms - subqueue.since_ms) / 1000
+            bytes_before = subqueue.cached_bytes
+            _, offsets, keys, values = subqueue.take(count, bytes_max)
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
+            self._adjust_waiting(subqueue, -len(offsets))
+            partition = self.partitions[subqueue.origin.assignment]
+            to_claim = self._to_claim.get(subqueue.origin.assignment)
+            must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
+            # Only records below `end`, where the log ended when this node got the partition, can be suspects.
+            suspect_below = partition.end if subqueue.suspects > 0 else 0
+            records = RawRecords(subqueue.origin, keys, values, offsets, must_claim, suspect_below, stored_s)
+        for subqueue in subqueues:
+            # Cache enough for four more calls with this `count`. When demand falls, shrink by at most half per call.
+            least, greatest = READ_AHEAD
+            subqueue.read_ahead = max(least, subqueue.read_ahead // 2, min(4 * count, greatest))
+            subqueue.used_s = now
+            if subqueue.uncached:
+                self.to_prefetch.add(subqueue)
+        return records
+
+    def take_waiting(self, subqueue: Subqueue, offsets: Sequence[int]) -> BitMap64:
+        """Take those of these offsets that are waiting, wherever they are in the subqueue, and return them."""
+        bytes_before = subqueue.cached_bytes
+        found = subqueue.remove_waiting(BitMap64(offsets))
+        self.cached_bytes += subqueue.cached_bytes - bytes_before
+        self._adjust_waiting(subqueue, -len(found))
+        # Bodies leave the cache in chunks, so tasks that are still waiting may need theirs read again.
+        self.woken[subqueue.origin.queue] = None
+        return found
+
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
+        """Finish tasks that were taken. This does nothing if their assignment is over."""
+        subqueue = self.subqueue(origin)
+        if subqueue is not None:
+            partition, finished = self.partitions[origin.assignment], BitMap64(offsets)
+            subqueue.open -= finished
+            partition.open -= finished
+            partition.changes += 1
+            if origin.assignment in self._to_claim:
+                self._to_claim[origin.assignment] -= finished
+            if not subqueue.open:
+                self._forget(partition, subqueue)
+
+    def remove(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
+        """Finish records whether or not they were taken, because their tasks have ended or copies replace them."""
+        subqueue = self.subqueue(origin)
+        if subqueue is not None:
+            self.take_waiting(subqueue, offsets)
+            self.complete(origin, offsets)
+
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int], *, must_claim: bool = False) -> None:
+        """Let tasks that were taken wait again, in their original order.
+
+        With `must_claim`, another node may have started them, so they must be claimed (see `take`).
+        """
+        subqueue = self.subqueue(origin)
+        if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
+            subqueue.uncached |= returned
+            # The background pass over long-waiting tasks (`sweep.py`) must look at these offsets again.
+            subqueue.swept_below = min(subqueue.swept_below, returned.min())
+            self._adjust_waiting(subqueue, len(returned))
+            if must_claim:
+                self._to_claim.setdefault(origin.assignment, BitMap64()).update(returned)
+
+    def restore(self, origin: RecordOrigin, group: RecordGroup, now: float) -> None:
+        """Give back tasks together with their bodies, so that they need not be read again."""
+        if (subqueue := self.subqueue(origin)) is not None:
+            self.give_back(origin, group.offsets)
+            self._cache_bodies(subqueue, among(group, subqueue.uncached), now)
+
+    def fill(self, subqueue: Subqueue, fetched: Fetched, now: float) -> Vanished | None:
+        """Cache the bodies from a range of offsets that was read from Kafka for `subqueue`.
+
+        The range also contains records of other queues. Those are cached too if their subqueues will need them soon.
+        Tasks of `subqueue` that Kafka no longer has are removed from the index and reported as `Vanished`.
+        """
+        partition = self.partitions.get(subqueue.origin.assignment)
+        if partition is None:
+            return None
+        first = fetched.request.first
+        vanished = BitMap64()
+        vanished.add_range(first, fetched.stop)  # narrowed below to the expected offsets that Kafka did not return
+        for group in fetched.groups:
+            target = partition.subqueues.get(group.queue)
+            if target is subqueue:
+                vanished -= BitMap64(group.offsets)
+            if target is not None and (target is subqueue or _wants_range(target, first)):
+                self._cache_bodies(target, among(group, target.uncached), now)
+        vanished &= subqueue.uncached
+        if vanished:
+            self.remove(subqueue.origin, list(vanished))
+        self.to_prefetch.add(subqueue)
+        self.trim_cache(now)
+        return Vanished(subqueue.origin, len(vanished)) if vanished else None
+
+    def trim_cache(self, now: float) -> None:
+        """If the cache exceeds its limit, drop bodies from the tails of the subqueues that have the most."""
+        if self.cached_bytes <= self.cache_bytes or now < self._no_eviction_until:
+            return
+        for subqueue in sorted(self.subqueues(), key=attrgetter("cached_bytes"), reverse=True):
+            excess_bytes = self.cached_bytes - int(EVICT_TO * self.cache_bytes)
+            bytes_before = subqueue.cached_bytes
+            if excess_bytes <= 0:
+                return
+            was_used_recently = now - subqueue.used_s < PROTECTED_S
+            protected_bytes = 2 * PREFETCH_BYTES if was_used_recently else 0
+            subqueue.evict(min(excess_bytes, bytes_before - protected_bytes))
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
+        if self.cached_bytes > self.cache_bytes:  # the remaining bodies are protected, so pause before trying again
+            self._no_eviction_until = now + PROTECTED_S / 10
+
+    def _cache_bodies(self, subqueue: Subqueue, group: RecordGroup, now: float) -> None:
+        if group.offsets:
+            bytes_before = subqueue.cached_bytes
+            subqueue.fill(group, subqueue.stored_ms(group.values[0]))
+            subqueue.used_s = now
+            self.cached_bytes += subqueue.cached_bytes - bytes_before
+            self.woken[group.queue] = None
+
+    def _subqueue(self, partition: Partition, queue: QueueId, now: float) -> Subqueue:
+        """Return the queue's subqueue in a partition, creating it if necessary."""
+        subqueue = partition.subqueues.get(queue)
+        if subqueue is None:
+            # There are no suspects if the previous owner handed over gracefully (`is_clean`), or if all records that
+            # existed at the handover (those below `end`) are finished.
+            suspects = 0 if partition.is_clean or partition.oldest >= partition.end else SUSPECTS_MAX
+            subqueue = partition.subqueues[queue] = Subqueue(
+                RecordOrigin(queue, *partition.id), suspects=suspects, now=now
+            )
+            by_queue = self.queues.setdefault((queue.handler, queue.priority), {})
+            by_queue.setdefault(queue, {})[partition.id.assignment] = subqueue
+        return subqueue
+
+    def _forget(self, partition: Partition, subqueue: Subqueue) -> None:
+        queue = subqueue.origin.queue
+        by_queue = self.queues[queue.handler, queue.priority]
+        del partition.subqueues[queue], by_queue[queue][partition.id.assignment]
+        if not by_queue[queue]:
+            del by_queue[queue]
+        if not by_queue:
+            del self.queues[queue.handler, queue.priority]
+        self.cached_bytes -= subqueue.cached_bytes
+        self.to_prefetch.discard(subqueue)
+
+    def _adjust_waiting(self, subqueue: Subqueue, change: int) -> None:
+        """Adjust `waiting` by `change` tasks, and add the queue to `woken` if it has gained some."""
+        queue = subqueue.origin.queue
+        handler_kind = queue.handler, queue.kind
+        self.waiting[handler_kind] += change
+        if not self.waiting[handler_kind]:
+            del self.waiting[handler_kind]
+        if change > 0:
+            self.woken[queue] = None
+
+
+def _wants_range(subqueue: Subqueue, first: int) -> bool:
+    """Return whether a subqueue should cache its bodies from a range that was read for another subqueue.
+
+    The range starts at offset `first`. A subqueue's tasks are taken in offset order, so the range is of no use yet if
+    the subqueue has an uncached task before that offset.
+    """
+    leaves_no_gap = bool(subqueue.uncached) and subqueue.uncached.min() >= first
+    return leaves_no_gap and subqueue.cached < 4 * subqueue.read_ahead and subqueue.cached_bytes < PREFETCH_BYTES

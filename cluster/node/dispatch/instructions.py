@@ -1,0 +1,199 @@
+"""The interface between `TaskQueues`, which decides which tasks to start, and the thread that performs its I/O.
+
+`TaskQueues` does no I/O itself. It returns *instructions*, such as `Deliver` or `Send`, and the thread carries them
+out. It reads the node's state through the three protocols at the end of this module.
+
+A task is a Kafka record, identified by an integer *key*. The *ledger*, the state that Raft replicates, records for each
+key whether a node has *claimed* the sole right to run the task, and whether the task is *marked* as executed, with any
+outcome.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Container, Hashable, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol
+
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.renames import Rename
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.values.log.log_events import Progress, Reread
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
+from quorate.consensus import Claim, SessionView
+from quorate.executor import Batch
+
+# Identifies one period of owning a partition, or one batch of tasks that another node has lent to this node.
+AssignmentId = tuple[Source, int]
+
+
+class Deliver(NamedTuple):
+    """Start these tasks. None is marked as executed. `claims` has the existing claims on them, by key."""
+
+    records: RawRecords
+    claims: Mapping[int, Claim]
+
+
+class Discard(NamedTuple):
+    """Mark these tasks with `outcome` without running them, and then let their offsets be committed."""
+
+    records: RawRecords
+    outcome: str
+
+
+class Copy(NamedTuple):
+    """Write `values` to the task topic with `acks=all`, and then call `TaskQueues.copied`.
+
+    The new records replace those at `offsets`. This moves long-waiting tasks to the end of the log, so that Kafka can
+    delete old records, or rewrites the tasks of a renamed handler. If `partition` is None, each record goes to the
+    partition of its key.
+    """
+
+    origin: RecordOrigin
+    offsets: Sequence[int]
+    keys: Sequence[bytes]
+    values: Sequence[bytes]
+    partition: int | None
+
+
+class Revoke(NamedTuple):
+    """Start no more tasks from this partition or borrowed batch, because the node is giving it up.
+
+    Running tasks that have no claim yet must be claimed, so that the next owner does not start them too.
+    """
+
+    assignment_id: AssignmentId
+
+
+class Send(NamedTuple):
+    """Send a message to another node. It may be lost."""
+
+    peer: str
+    data: bytes
+
+
+class Propose(NamedTuple):
+    """Propose a command to the ledger. It may be lost."""
+
+    command: list[Any]
+
+
+class TierResult(NamedTuple):
+    """Tell the consumer of a delay topic what happened to the tasks that it passed to `TaskQueues.offer_due`.
+
+    A delay topic, or *tier*, holds delayed tasks until they are due.
+
+    Attributes:
+        origin: Where the records came from.
+        offsets: Their offsets in the delay topic.
+        is_finished: Whether the tasks have finished. If not, the consumer must move them to the task topic.
+        was_dispatched: Whether the node accepted the tasks, so that even unfinished ones may have started. It declines
+            tasks if it has no free slot or cannot run them.
+    """
+
+    origin: RecordOrigin
+    offsets: Sequence[int]
+    is_finished: bool
+    was_dispatched: bool = False
+
+
+class Vanished(NamedTuple):
+    """Log that unfinished records are no longer in Kafka. `tasks` is their number."""
+
+    origin: RecordOrigin
+    tasks: int
+
+
+Instruction = Deliver | Discard | Copy | Revoke | Send | Propose | TierResult | Vanished | Reread | Progress
+
+
+class Ledger(Protocol):
+    """The reads of the local replica that dispatching needs. `KeyService`, the ledger's client, provides them."""
+
+    @property
+    def session(self) -> int | None:
+        """The ID of this node's *session*, the lease to which its claims belong, or None if it has none."""
+
+    def executed(self, keys: Sequence[int]) -> list[bool]: ...
+
+    def claims_among(self, keys: Sequence[int]) -> list[Claim]: ...
+
+    def sessions(self) -> list[SessionView]: ...
+
+    def doubts_ended(self) -> int:
+        """Return a counter that increases whenever a task whose outcome was unknown is resolved."""
+
+
+class Slots(Protocol):
+    """The executor's free worker slots. `quorate.executor.Capacity` provides them.
+
+    `kind` names a subset of a handler's tasks that is measured separately.
+    """
+
+    def room(self, handler: str, kind: str) -> int:
+        """Return how many more tasks could start now."""
+
+    def reserve(self, handler: str, kind: str, count: int) -> None:
+        """Subtract tasks that are about to start from the free capacity."""
+
+    def mean_s(self, handler: str, kind: str) -> float:
+        """Return the expected run time of one task."""
+
+    def group(self, handler: str, kind: str) -> Hashable:
+        """Return a value that is equal for tasks that compete for the same slots."""
+
+    def slot_class(self, handler: str, kind: str) -> Hashable:
+        """Return a value that is equal for tasks for which `is_full` always has the same answer."""
+
+    def is_full(self, handler: str, kind: str) -> bool:
+        """Return whether no slot is free for the tasks, whatever their handler's own limits."""
+
+    def queue_kind(self, handler: str, kind: str) -> str:
+        """Return the kind under which the executor schedules the tasks."""
+
+    def is_long(self, handler: str, kind: str) -> bool:
+        """Return whether the tasks count as long-running. Short tasks take precedence for free slots."""
+
+
+class NodeState(Protocol):
+    """The current state of the node that dispatches.
+
+    A *queue* is the tasks with the same handler, kind, priority and tenant.
+    """
+
+    @property
+    def rules(self) -> OperatorRules: ...
+
+    @property
+    def orders(self) -> OrderTable:
+        """The table of the tasks that must run one after another."""
+
+    @property
+    def in_flight(self) -> Container[int]:
+        """The keys of the tasks that were delivered here, until they finish or are returned to their queue."""
+
+    @property
+    def held_bytes(self) -> Mapping[str, int]:
+        """The total size of the records in flight, by handler."""
+
+    def batch(self, handler: str) -> Batch | None:
+        """Return the handler's `batch` option, if this node has the handler."""
+
+    def keys_from(self, assignment_id: AssignmentId) -> Collection[int]:
+        """Return the keys in flight that came from this partition or borrowed batch."""
+
+    def peers(self) -> Collection[str]:
+        """Return the addresses of the connected nodes."""
+
+    def is_paused(self, queue: QueueId) -> bool: ...
+
+    def can_run(self, queue: QueueId) -> bool:
+        """Return whether this node has the queue's handler, in a version that should take its tasks."""
+
+    def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
+        """Look up whether the queue's handler was renamed. Return the `Rename` and the new lane (cost class), or None.
+
+        A rename applies only once no node has a handler with the old name.
+        """
+
+    def cancellations(self) -> int:
+        """Return a number that changes whenever tasks are cancelled."""

@@ -1,0 +1,247 @@
+"""Keeps tasks that must run one at a time from being dispatched before their turn.
+
+Tasks that are submitted with the same `order_key` must run in sequence, but the node's in-memory queues (`Index`) know
+nothing of whose turn it is. The sequence is stored in the *ledger*, the state that Raft replicates, as a list of task
+IDs called an *order*. Only the *head* of an order, its first unfinished task, may start. In the code, `key` is always a
+task ID, never an `order_key`.
+
+Suppose that an order is [7, 8, 9]:
+
+1. `Ordering.take` takes the three tasks' records from their queue. It returns 7 to be dispatched. 8 and 9 wait here,
+   where they delay no other order.
+2. `Ordering.poll` frequently asks the ledger whether 7 has finished (`Ledger.executed`). Once it has, `poll` puts 8
+   back at the front of its queue. The tasks cannot overlap, even if the node that runs 7 was suspended, because the
+   ledger records 7 as finished only after every run of it has stopped.
+
+A submit adds its key to the order, writes the record to Kafka, and then *confirms* the key. Until then, the key is
+stored negated, as in [7, 8, -9], and its task may not start. `order_confirmation.py` takes over if the submit fails.
+
+About once a second, `poll` also reviews all waiting records. It drops those whose tasks were cancelled or have run
+elsewhere.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from functools import cache
+from itertools import compress
+from typing import NamedTuple
+
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.instructions import Ledger, Propose
+from quorate.cluster.node.dispatch.order_confirmation import OrderConfirmation
+from quorate.cluster.node.ordering.key_list import KeyList
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, keys_or_zeros
+from quorate.cluster.values.formats.log_record import RecordGroup
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
+
+LOOKAHEAD = 500  # records to take at a time while none of them may start
+POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
+# Each order with waiting records lengthens the poll interval, and more so if every poll must look up its head again.
+POLL_S_PER_ORDER = 2e-6
+POLL_S_PER_REFRESHED_ORDER = 5e-5
+REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5  # the review interval, and what each waiting record adds to it
+# The values of waiting records may use this fraction of the index's cache budget. Further values are dropped, and read
+# from Kafka again when their turn comes.
+CACHE_SHARE = 1 / 8
+
+
+class _BlockedRecord(NamedTuple):
+    """A record that waits for its turn. `order` is the ID of its order. `value` is empty if it is not cached."""
+
+    order: int
+    key: int
+    value: bytes
+    submitted_ms: int
+
+
+class Ordering:
+    """The records that wait for their turn.
+
+    To `index`, these records look like dispatched ones: unfinished, but not in a queue. Their number is bounded by the
+    size limit of `table`, the part of the ledger that stores the orders. A record's `origin` is its queue and
+    partition. Every `now` is a time on the monotonic clock.
+
+    Attributes:
+        cached_bytes: The total size of the waiting records' values.
+    """
+
+    def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
+        self._index, self._ledger, self._table = index, ledger, table
+        # The waiting records, by origin and then by offset, roughly oldest first.
+        self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}
+        self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key, each record's origin and offset
+        self._counts_by_order: Counter[int] = Counter()  # the number of waiting records of each order
+        # An order with waiting records is watched in one of two ways. Usually, each poll only checks whether its head
+        # has finished. This maps such an order to the key of its head.
+        self._heads: dict[int, int] = {}
+        # If the order has no confirmed head, or the head's own record waits here, each poll looks up the head again.
+        self._orders_to_refresh: set[int] = set()
+        self._disruptions = table.disruptions
+        self._confirmation = OrderConfirmation(ledger, table)
+        self.scanned = self._confirmation.scanned
+        self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
+        self._next_poll_s = 0.0
+        self._next_review_s = 0.0
+        self.cached_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self._locations)
+
+    @property
+    def next_poll_s(self) -> float | None:
+        return self._next_poll_s if self._locations else None
+
+    def waiting_in(self, origin: RecordOrigin) -> tuple[int, int]:
+        """Return how many records of one queue and partition wait here, and when the oldest was submitted."""
+        records = self._records.get(origin)
+        return (len(records), next(iter(records.values())).submitted_ms) if records else (0, 0)
+
+    def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
+        """Take tasks like `Index.take`, but only those whose turn it is. The result may be empty."""
+        records = self._index.take(queue, count, bytes_max, now, wall_ms)
+        if records is None or not queue.ordered:
+            return records
+        records = self._hold_back_non_heads(records, now)
+        if records.offsets or (more := self._index.take(queue, LOOKAHEAD, bytes_max, now, wall_ms)) is None:
+            return records
+        # All of the first batch had to wait. Look further ahead, and put back what exceeds `count`.
+        more = self._hold_back_non_heads(more, now)
+        surplus = RecordGroup(queue, more.offsets[count:], more.keys[count:], more.values[count:])
+        self._index.restore(more.origin, surplus, now)
+        return more.only(range(min(count, len(more.offsets))))
+
+    def remove(self, origin: RecordOrigin, offsets: Iterable[int]) -> dict[int, _BlockedRecord]:
+        """Forget those of these records that wait here, and return them by offset. The index is not told."""
+        records = self._records.get(origin, {})
+        removed = {offset: records.pop(offset) for offset in offsets if offset in records}
+        if not records:
+            self._records.pop(origin, None)
+        for offset, (order, key, value, _) in removed.items():
+            self.cached_bytes -= len(value)
+            self._locations[key].remove((origin, offset))
+            if not self._locations[key]:
+                del self._locations[key]
+            self._counts_by_order[order] -= 1
+            if not self._counts_by_order[order]:
+                del self._counts_by_order[order]
+                self._heads.pop(order, None)
+                self._orders_to_refresh.discard(order)
+        return removed
+
+    def close(self, assignment: int) -> None:
+        """Forget the records of an assignment (one period of owning a partition) that has ended."""
+        for origin in [origin for origin in self._records if origin.assignment == assignment]:
+            self.remove(origin, list(self._records[origin]))
+
+    def poll_soon(self, now: float) -> None:
+        """Poll soon, because an ordered task has just finished on this node."""
+        self._changed_s = now
+        self._next_poll_s = min(self._next_poll_s, now + self._poll_cost_s())
+
+    def poll(self, now: float) -> list[Propose]:
+        """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
+        if now >= self._next_poll_s and self._locations:
+            self._requeue_heads(now)
+            if now >= self._next_review_s:
+                self._drop_finished(now)
+        return self._confirmation.poll(now)
+
+    def _requeue_heads(self, now: float) -> None:
+        if self._disruptions != (disruptions := self._table.disruptions):
+            self._disruptions = disruptions
+            self._orders_to_refresh.update(self._heads)  # a head that was lost with its topic never finishes
+        # Find the new heads of the orders whose head has finished, and put their records back in their queues.
+        advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
+        heads = [self._refresh_head(order) for order in {*advanced, *self._orders_to_refresh}]
+        for origin, records in self._remove_keys(heads).items():
+            self._changed_s = now
+            uncached_offsets = [offset for offset, record in records.items() if not record.value]
+            self._index.give_back(origin, uncached_offsets)  # their values will be read from Kafka again
+            cached_rows = sorted(
+                (offset, encode_key(record.key), record.value) for offset, record in records.items() if record.value
+            )
+            if cached_rows:
+                self._index.restore(origin, RecordGroup(origin.queue, *zip(*cached_rows, strict=True)), now)
+        # Back off with the time since the last change, and poll less often the more orders there are.
+        self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
+
+    def _poll_cost_s(self) -> float:
+        """Return the time to add to the poll interval, which grows with the work that a poll takes."""
+        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REFRESHED_ORDER * len(self._orders_to_refresh)
+
+    def _drop_finished(self, now: float) -> None:
+        """Drop the records of tasks that are already finished."""
+        self._next_review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
+        keys = list(self._locations)
+        for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
+            self._index.complete(origin, list(records))
+
+    def _hold_back_non_heads(self, records: RawRecords, now: float) -> RawRecords:
+        """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering."""
+        keys = keys_or_zeros(records.keys)
+        ready_positions = []
+        head_and_keys = cache(self._head_and_keys)
+        for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
+            try:
+                envelope = decode_envelope(value)
+                order = envelope.order if key else 0
+            except RecordError:
+                order = 0
+            if not order or (head := head_and_keys(order)[0]) == key:
+                ready_positions.append(at)
+                continue
+            self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
+            self._start_watching(order, head)
+            _, keys_of_order = head_and_keys(order)
+            if key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
+                self._confirmation.notice((order, key), now)
+                self.poll_soon(now)
+        return records.only(ready_positions)
+
+    def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:
+        if self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes:
+            record = record._replace(value=b"")
+        self._records.setdefault(origin, {})[offset] = record
+        self._locations.setdefault(record.key, []).append((origin, offset))
+        self._counts_by_order[record.order] += 1
+        self.cached_bytes += len(record.value)
+
+    def _remove_keys(self, keys: Iterable[int]) -> dict[RecordOrigin, dict[int, _BlockedRecord]]:
+        offsets: dict[RecordOrigin, list[int]] = {}
+        for key in keys:
+            for origin, offset in self._locations.get(key, ()):
+                offsets.setdefault(origin, []).append(offset)
+        return {origin: self.remove(origin, chosen) for origin, chosen in offsets.items()}
+
+    def _head_and_keys(self, order: int) -> tuple[int, KeyList]:
+        listed = self._table.keys_of(order)
+        return self._head(listed), listed
+
+    def _head(self, listed: KeyList) -> int:
+        """Return the key whose turn it is, or 0 if there is none or it is unconfirmed."""
+        first = listed.first_unfinished(self._ledger.executed)
+        return max(0, listed[first]) if first < len(listed) else 0  # an unconfirmed key is negative
+
+    def _refresh_head(self, order: int) -> int:
+        """Read an order's head from the table again and return it. If there is none, the next poll tries again."""
+        head = self._heads[order] = self._head(self._table.keys_of(order))
+        if head:
+            self._orders_to_refresh.discard(order)
+        else:
+            del self._heads[order]
+            self._orders_to_refresh.add(order)
+        return head
+
+    def _start_watching(self, order: int, head: int) -> None:
+        """Start to watch an order. One that is already watched is left alone, so that no change of its head is missed."""
+        if order in self._heads or order in self._orders_to_refresh:
+            return
+        if head and head not in self._locations:
+            self._heads[order] = head
+        else:
+            self._orders_to_refresh.add(order)

@@ -1,0 +1,102 @@
+"""Plans and tracks the requests that read records from Kafka again by offset.
+
+A node keeps the offsets of all its unfinished tasks in an `Index`, but caches only some of their *bodies* (the values
+of the Kafka records). It reads records again for three purposes:
+
+- To refill the cache of a *subqueue*, which holds the tasks of one queue in one partition.
+- To *sweep* a partition, that is, to search it for cancelled, expired and long-waiting tasks (`sweep.py`).
+- To complete a *loan*, a group of tasks that this node borrows from another node. If their bodies are too large to
+  send, the other node sends only the offsets.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import count
+from typing import NamedTuple
+
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.partition import Partition
+from quorate.cluster.node.dispatch.subqueue import Subqueue
+from quorate.cluster.node.dispatch.sweep import Sweep
+from quorate.cluster.values.log.log_events import Fetched, Reread
+from quorate.cluster.values.log.records import RawRecords
+
+# How many subqueues may have an open request. Requests are served in order, so more would only delay an urgent one.
+SUBQUEUES_MAX = 2
+# The maximum size of one read, for each purpose.
+SUBQUEUE_BYTES = 2 << 20
+SWEEP_BYTES = 512 << 10
+LOAN_BYTES = 16 << 20
+# The cache can exceed its budget, because recently read bodies are protected from eviction. Above `CACHE_OVERSHOOT`
+# times the budget, only subqueues without any cached body are refilled, with at most `OVER_BUDGET_BYTES` per read.
+CACHE_OVERSHOOT = 1.25
+OVER_BUDGET_BYTES = 64 << 10
+PAUSE_AFTER_FAILURE_S = 0.2
+
+
+class BorrowedBodies(NamedTuple):
+    """A loan whose records came without their bodies."""
+
+    records: RawRecords
+
+
+# What a request is for: the subqueue to refill, the partition to sweep, or the loan to complete.
+Purpose = Subqueue | Partition | BorrowedBodies
+
+
+class Rereads:
+    """Creates read requests, and remembers the purpose of each one until it is answered."""
+
+    def __init__(self, index: Index, sweep: Sweep) -> None:
+        self._index, self._sweep = index, sweep
+        self._open: dict[int, Purpose] = {}  # by request number
+        self._numbers = count(1)
+        self._resume_s = 0.0  # after a failed read, `plan` requests nothing until this time
+
+    def loans(self) -> list[RawRecords]:
+        """Return the borrowed records whose bodies are being read."""
+        return [purpose.records for purpose in self._open.values() if isinstance(purpose, BorrowedBodies)]
+
+    def plan(self, now: float, *, may_sweep: bool) -> list[Reread]:
+        """Return new requests for subqueues that need bodies, and for the sweep."""
+        if now < self._resume_s:
+            return []
+        index, requests = self._index, []
+        open_by_type = Counter(map(type, self._open.values())) if self._open else Counter()
+        if index.to_prefetch:
+            index.trim_cache(now)
+        budget_bytes = index.cache_bytes
+        is_over_budget = index.cached_bytes > CACHE_OVERSHOOT * budget_bytes
+        bytes_max = OVER_BUDGET_BYTES if is_over_budget else SUBQUEUE_BYTES
+        while index.to_prefetch and open_by_type[Subqueue] < SUBQUEUES_MAX:
+            subqueue = index.to_prefetch.pop()
+            if (
+                subqueue.needs_bodies
+                and not (is_over_budget and subqueue.cached)  # `cached` is its number of cached bodies
+                and subqueue not in self._open.values()  # it has no open request
+            ):
+                open_by_type[Subqueue] += 1
+                origin, (first, stop) = subqueue.origin, subqueue.next_to_read()
+                requests.append(self._request(subqueue, origin.topic, origin.partition, first, stop, bytes_max))
+        if may_sweep and not open_by_type[Partition] and (found := self._sweep.next_range()) is not None:
+            partition, first, stop = found
+            requests.append(self._request(partition, partition.id.topic, partition.id.number, first, stop, SWEEP_BYTES))
+        return requests
+
+    def for_loan(self, records: RawRecords) -> Reread:
+        """Return a new request for the bodies of borrowed records."""
+        origin, offsets = records.origin, records.offsets
+        first, stop = min(offsets), max(offsets) + 1
+        return self._request(BorrowedBodies(records), origin.topic, origin.partition, first, stop, LOAN_BYTES)
+
+    def answered(self, fetched: Fetched, now: float) -> Purpose:
+        """Close the request that `fetched` answers, and return its purpose."""
+        if fetched.stop <= fetched.request.first:  # the read failed
+            self._resume_s = now + PAUSE_AFTER_FAILURE_S
+        return self._open.pop(fetched.request.number)
+
+    def _request(self, purpose: Purpose, topic: str, partition: int, first: int, stop: int, bytes_max: int) -> Reread:
+        request = Reread(next(self._numbers), topic, partition, first, stop, bytes_max)
+        self._open[request.number] = purpose
+        return request

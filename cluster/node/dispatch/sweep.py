@@ -1,0 +1,351 @@
+"""The sweep: a background pass over tasks that wait for a long time, such as those of a paused handler.
+
+A node keeps an in-memory *index* of the unfinished tasks in its Kafka partitions. For each partition, and for each
+*subqueue* (the part of one queue that is in one partition), the index has a bitmap of unfinished offsets, named `open`.
+Long waits cause two problems, which the sweep solves by reading the waiting records from Kafka again.
+
+First, a task is normally examined only when it is about to run, so a blocked queue would keep its cancelled and expired
+tasks forever. The sweep looks up each task's key (its ID) in the *ledger*, the state that Raft replicates, and:
+
+- removes the task from the index if the ledger already has its outcome;
+- otherwise keeps the task if a live node has claimed it in order to run it;
+- otherwise discards the task if it has expired or was purged, or rewrites it if its handler was renamed.
+
+Second, one old task holds back the committed offset, so Kafka must keep all the finished records after it. When the
+finished records take more space than the unfinished ones, the sweep *copies forward*: it writes the unfinished records
+to the end of the same partition, and removes each original from the index once all replicas have its copy. The two
+records have the same key, like a repeated submit, so it is harmless if the original is running or a crash leaves both.
+
+This module does no I/O. `plan` chooses the offsets, `next_range` says which to read, and `visit` evaluates the records.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from pyroaring import BitMap64
+
+from quorate.cluster.node.dispatch.held import blocked_keys
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
+from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.partition import Partition
+from quorate.cluster.node.dispatch.renamed_task import renamed
+from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros
+from quorate.cluster.values.formats.log_record import RecordGroup, header_of
+from quorate.cluster.values.log.legacy_topics import is_legacy
+from quorate.cluster.values.log.log_events import Fetched
+from quorate.cluster.values.log.records import RawRecords
+from quorate.consensus import Claim, ClaimState, Outcome
+
+_LONG_WAIT_MS = 1000  # a subqueue whose oldest task is younger than this is not swept, unless it is paused or renamed
+_SWEEP_INTERVAL_S = 1.0  # the shortest interval between the periodic sweeps of one subqueue
+_CANCEL_LAG_S = 2.0  # the time allowed for a requested cancellation to reach the ledger
+SWEEP_INTERVAL_S_PER_TASK = 0.001  # a longer subqueue is searched less often for cancelled and expired tasks
+RANGE_OFFSETS_MAX = 2000
+# Thresholds for copying forward, as (bytes, seconds). For example, the first is reached when Kafka keeps over 16 MiB of
+# finished records and some task has been unfinished for 10 s. Either threshold is enough.
+COPY_AFTER = ((16 << 20, 10.0), (1 << 20, 300.0))
+COPIES_IN_FLIGHT_MAX = 5000
+
+# The actions for a record. An action can also be an `Outcome`, with which the task is then discarded.
+_REMOVE = "executed"  # the task has already finished, so remove it from the index
+_RENAME = "renamed"  # rewrite the record with the handler's new name
+_KEEP = ""  # the task must still run, so leave its record in place or copy it forward
+
+
+@dataclass(slots=True)
+class _Pass:
+    """The offsets of a partition that remain to be visited. Those below `copy_below` are copied forward."""
+
+    partition: Partition
+    offsets: BitMap64
+    copy_below: int
+
+
+class Sweep:
+    """Plans and evaluates sweeps.
+
+    `is_busy(key)` says whether the task is in progress on this node, or was passed to another node to run. A task that
+    must run after another one waits in `ordering` instead of in its subqueue.
+
+    Attributes:
+        copies_in_flight: By assignment, the offsets whose `Copy` is in progress. The caller reports to `end_copies`.
+        copied_busy: Keys that were copied forward while they were busy. The caller does not dispatch their copies yet,
+            because those would pile up behind a long task and count toward its tenant's concurrency limit.
+        counters: Statistics. Their names call long-waiting tasks "parked".
+    """
+
+    def __init__(
+        self, index: Index, ordering: Ordering, ledger: Ledger, node: NodeState, is_busy: Callable[[int], bool]
+    ) -> None:
+        self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
+        # The passes in progress by *assignment*: the number of one period in which this node owns a partition.
+        self._passes: dict[int, _Pass] = {}
+        self._rules = OperatorRules()
+        self._cancellations = 0  # the node's count of cancellations at the last `plan`
+        self._cancelled_at = float("-inf")  # when that count last changed
+        # By assignment, a past read position and its time, which show how long tasks have waited. For example,
+        # (500, 12.0) means that any unfinished task below offset 500 has been waiting since time 12.0 or earlier.
+        self._earlier_positions: dict[int, tuple[int, float]] = {}
+        self.copies_in_flight: dict[int, BitMap64] = {}
+        self.copied_busy: set[int] = set()
+        self.counters: Counter[str] = Counter()
+
+    def plan(self, now: float, wall_ms: int) -> None:
+        """Start a pass over each partition that needs one."""
+        rules, old_rules = self._node.rules, self._rules
+        # When an operator has purged a handler or a lane (cost class), every task must be examined again.
+        if (rules.purged_handlers, rules.purged_lanes) != (old_rules.purged_handlers, old_rules.purged_lanes):
+            self._passes.clear()
+            for subqueue in self._index.subqueues():
+                subqueue.swept_below = 0
+        if self._cancellations != (cancellations := self._node.cancellations()):
+            self._cancellations = cancellations
+            self._cancelled_at = now
+        self._rules = rules
+        partitions = self._index.partitions
+        self.copied_busy = set(filter(self._is_busy, self.copied_busy))
+        self._earlier_positions = {
+            assignment: earlier for assignment, earlier in self._earlier_positions.items() if assignment in partitions
+        }
+        for assignment, partition in partitions.items():
+            if partition.open and assignment not in self._passes and not partition.is_leaving:
+                self._start_pass(assignment, partition, now, wall_ms)
+
+    def _start_pass(self, assignment: int, partition: Partition, now: float, wall_ms: int) -> None:
+        """Start a pass if the partition has tasks to copy forward, or subqueues that need a sweep."""
+        offsets, being_copied = BitMap64(), self.copies_in_flight.get(assignment, BitMap64())
+        # While Kafka refuses one copy, copying the other tasks again would free nothing. They are still swept.
+        copy_below = 0 if being_copied else self._copy_below(partition, now)
+        if copy_below:
+            offsets = partition.open.copy()
+            offsets.remove_range(copy_below, partition.position)
+        for subqueue in partition.subqueues.values():
+            if self._needs_sweep(subqueue, partition, now, wall_ms):
+                unseen = subqueue.open.copy()
+                unseen.remove_range(0, subqueue.swept_below)  # earlier sweeps have seen these offsets
+                offsets |= unseen
+                subqueue.swept_below = partition.position
+                subqueue.swept_s = now
+        offsets -= being_copied
+        if offsets:
+            self._passes[assignment] = _Pass(partition, offsets, copy_below)
+            self.counters["parked_swept"] += 1
+
+    def next_range(self) -> tuple[Partition, int, int] | None:
+        """Return the partition and the range of offsets to read next, if any. Partitions take turns."""
+        for assignment, current in list(self._passes.items()):
+            del self._passes[assignment]  # if the pass has work left, it is added again at the end of the order
+            current.offsets &= current.partition.open
+            if current.offsets and assignment in self._index.partitions and not current.partition.is_leaving:
+                self._passes[assignment] = current
+                if sum(map(len, self.copies_in_flight.values())) < COPIES_IN_FLIGHT_MAX:
+                    first = current.offsets.min()
+                    # The highest offset to visit that is at most `RANGE_OFFSETS_MAX` after the first.
+                    last = current.offsets[current.offsets.rank(first + RANGE_OFFSETS_MAX) - 1]
+                    return current.partition, first, last + 1
+        return None
+
+    def visit(self, assignment: int, fetched: Fetched, wall_ms: int) -> list[Instruction]:
+        """Evaluate the records of a range that `next_range` asked for."""
+        current = self._passes.get(assignment)
+        if current is None or assignment not in self._index.partitions or current.partition.is_leaving:
+            return []
+        out: list[Instruction] = []
+        wanted = BitMap64()  # the offsets in the fetched range that are due for a visit and still unfinished
+        wanted.add_range(fetched.request.first, fetched.stop)
+        wanted &= current.offsets & current.partition.open
+        current.offsets -= wanted
+        for group in fetched.groups:
+            subqueue = current.partition.subqueues.get(group.queue)
+            if subqueue is None:
+                continue
+            wanted_records = among(group, wanted & subqueue.open)
+            if wanted_records.offsets:
+                wanted -= BitMap64(wanted_records.offsets)
+                out += self._visit_subqueue(subqueue, wanted_records, current.copy_below, wall_ms)
+        if not wanted:
+            return out
+        # Offsets that are still wanted were not in the answer, so Kafka no longer has their records.
+        for subqueue in list(current.partition.subqueues.values()):
+            if missing := wanted & subqueue.open:
+                self._index.remove(subqueue.origin, list(missing))
+                self._ordering.remove(subqueue.origin, missing)
+                out.append(Vanished(subqueue.origin, len(missing)))
+        return out
+
+    def end_copies(self, assignment: int, offsets: Iterable[int]) -> None:
+        """Note that the copies of these records are stored or no longer needed."""
+        if left := self.copies_in_flight.pop(assignment, BitMap64()) - BitMap64(offsets):
+            self.copies_in_flight[assignment] = left
+
+    def _copy_below(self, partition: Partition, now: float) -> int:
+        """Return the offset below which to copy tasks forward, or 0 if copying is not worthwhile yet.
+
+        All tasks that have been read are copied, not only the old ones, so that they keep their order.
+        """
+        assignment = partition.id.assignment
+        earlier_position, noted_at = self._earlier_positions.get(assignment, (0, now))
+        # If even the oldest unfinished task was read after `noted_at`, no task is known to be old. Start timing again.
+        if partition.oldest >= earlier_position:
+            self._earlier_positions[assignment] = partition.position, now
+            return 0
+        waited_s = now - noted_at
+        _, shortest_wait_s = COPY_AFTER[0]
+        if is_legacy(partition.id.topic) or waited_s < shortest_wait_s:  # legacy: a topic of an older version
+            return 0
+        finished_bytes = partition.finished_bytes()
+        if finished_bytes <= partition.live_bytes() or not any(
+            finished_bytes > min_bytes and waited_s >= min_wait_s for min_bytes, min_wait_s in COPY_AFTER
+        ):
+            return 0
+        return partition.position
+
+    def _needs_sweep(self, subqueue: Subqueue, partition: Partition, now: float, wall_ms: int) -> bool:
+        """Return whether to sweep a subqueue now.
+
+        A sweep skips the offsets below `subqueue.swept_below`, which earlier sweeps have examined. This method resets
+        that offset to 0 if all tasks must be examined again.
+        """
+        queue = subqueue.origin.queue
+        awaiting_predecessor, awaiting_since_ms = self._ordering.waiting_in(subqueue.origin)
+        waiting = subqueue.waiting + awaiting_predecessor
+        if not waiting:
+            return False
+        since_last_sweep_s = now - subqueue.swept_s
+
+        # All tasks of a renamed handler must be rewritten, however young they are.
+        if self._node.rename(queue) is not None:
+            subqueue.swept_below = 0
+            return since_last_sweep_s >= _SWEEP_INTERVAL_S
+
+        waited_ms = wall_ms - (awaiting_since_ms or subqueue.since_ms)
+        if waited_ms < _LONG_WAIT_MS and not self._node.is_paused(queue):
+            return False
+
+        # Examine all tasks again, at intervals, if some may have expired, been cancelled, or been finished by a
+        # previous owner of the partition that died. `partition.end` is where the log ended when this node took over.
+        previous_owner_died = subqueue.suspects > 0
+        may_be_finished = previous_owner_died and subqueue.swept_below < partition.end
+        may_be_cancelled = subqueue.swept_s < self._cancelled_at + _CANCEL_LAG_S
+        may_have_ended = queue.expires or may_be_finished or may_be_cancelled
+        if may_have_ended and since_last_sweep_s >= _SWEEP_INTERVAL_S + SWEEP_INTERVAL_S_PER_TASK * waiting:
+            subqueue.swept_below = 0
+            return True
+
+        # For a purge, each task needs to be examined only once, so sweep only if some are still unseen.
+        may_be_purged = not self._rules.is_plain(queue.handler)  # the handler or some lane has a purge
+        return may_be_purged and subqueue.swept_below <= subqueue.open.max()
+
+    def _visit_subqueue(
+        self, subqueue: Subqueue, group: RecordGroup, copy_below: int, wall_ms: int
+    ) -> list[Instruction]:
+        """Sort the records of one subqueue by action, and carry out each action."""
+        keys = keys_or_zeros(group.keys)
+        valid_keys = [key for key in keys if key]  # 0 stands for a record without a valid key
+        claims = {claim.key: claim for claim in self._ledger.claims_among(valid_keys)}
+        executed = {
+            key for key, is_executed in zip(valid_keys, self._ledger.executed(valid_keys), strict=True) if is_executed
+        }
+        # These keys are claimed by a live node, which may be this one, or are waiting for an operator's decision.
+        blocked = blocked_keys(claims.values(), self._ledger, own_is_free=False)
+        by_action: dict[str, list[int]] = {}  # positions in `group`
+        for position, key in enumerate(keys):
+            if key in executed:
+                action = _REMOVE
+            elif not key or key in blocked or self._is_busy(key):
+                action = _KEEP
+            else:
+                action = self._action_for(subqueue, group.values[position], claims.get(key), wall_ms)
+            stays_in_place = action == _KEEP and group.offsets[position] >= copy_below
+            if not stays_in_place:
+                by_action.setdefault(action, []).append(position)
+        out: list[Instruction] = []
+        for action, positions in by_action.items():
+            records = select(group, positions)
+            if action == _KEEP:
+                out.append(self._copy_forward(subqueue, records))
+                self.copied_busy.update(filter(self._is_busy, (keys[position] for position in positions)))
+                continue
+            # The other actions work on the subqueue, so first return to it the tasks that wait in `ordering`.
+            ordered_offsets = self._ordering.remove(subqueue.origin, records.offsets)
+            self._index.give_back(subqueue.origin, list(ordered_offsets))
+            if action == _REMOVE:
+                self._index.remove(subqueue.origin, records.offsets)
+            elif action == _RENAME:
+                out += self._rename(subqueue, records, claims)
+            else:
+                out += self._discard(subqueue, records, outcome=action)
+        # The oldest tasks may just have been removed. If the oldest remaining one was read, take the subqueue's age
+        # (`since_ms`) from it.
+        if subqueue.open and (oldest := subqueue.open.min()) in group.offsets:
+            subqueue.since_ms = subqueue.stored_ms(group.values[group.offsets.index(oldest)])
+        return out
+
+    def _copy_forward(self, subqueue: Subqueue, group: RecordGroup) -> Copy:
+        """Return the instruction that copies these records to the end of their partition."""
+        origin = subqueue.origin
+        values = [header_of(group.queue) + value for value in group.values]
+        # Remember when the originals were stored, so that the tasks keep their age when the copies are read.
+        partition = self._index.partitions[origin.assignment]
+        partition.copied_ms |= dict.fromkeys(group.keys, subqueue.stored_ms(group.values[0]))
+        self.counters["copied_forward"] += len(values)
+        self.copies_in_flight.setdefault(origin.assignment, BitMap64()).update(group.offsets)
+        return Copy(origin, group.offsets, group.keys, values, origin.partition)
+
+    def _discard(self, subqueue: Subqueue, group: RecordGroup, outcome: str) -> list[Discard]:
+        """Take those of these tasks that are still waiting, and return the instruction that discards them."""
+        taken_offsets = self._index.take_waiting(subqueue, group.offsets)
+        _, offsets, raw_keys, values = among(group, taken_offsets)  # only the records at these offsets
+        self.counters["parked_cancelled"] += len(offsets)
+        return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
+
+    def _action_for(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
+        """Return the outcome with which to discard a task, `_RENAME` or `_KEEP`."""
+        queue = subqueue.origin.queue
+        try:
+            envelope = decode_envelope(value)
+        except RecordError:
+            return _KEEP
+        if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms):
+            return Outcome.CANCELLED
+        # Discard an expired task only if it never started: it has no claim, and no failed attempt (`after` is 0). For
+        # any other task, expiry counts as a failure, which is recorded when the task is dispatched.
+        if 0 < envelope.expires_ms <= wall_ms and claim is None and not envelope.after:
+            return Outcome.EXPIRED
+        return _KEEP if self._node.rename(queue) is None else _RENAME
+
+    def _rename(self, subqueue: Subqueue, group: RecordGroup, claims: dict[int, Claim]) -> list[Copy]:
+        """Return the instruction that replaces these records with copies for the handler's new name."""
+        rename_and_lane = self._node.rename(group.queue)
+        if rename_and_lane is None:
+            return []
+        rename, lane = rename_and_lane
+        header = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None))
+        values: list[bytes] = []
+        for key, value in zip(group.keys, group.values, strict=True):
+            may_have_run = _may_have_run(claims.get(decode_key(key)))
+            values.append(
+                header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=may_have_run)
+            )
+        self.counters["parked_renamed"] += len(values)
+        self.copies_in_flight.setdefault(subqueue.origin.assignment, BitMap64()).update(group.offsets)
+        partition = None if is_legacy(subqueue.origin.topic) else subqueue.origin.partition
+        return [Copy(subqueue.origin, group.offsets, group.keys, values, partition)]
+
+
+def _may_have_run(claim: Claim | None) -> bool:
+    """Return whether an attempt may have started, given the key's latest claim."""
+    if claim is None:
+        return False
+    latest_may_have_started = claim.state is not ClaimState.RELEASED
+    # An earlier attempt may have run, and no operator has confirmed that it had no effect.
+    earlier_was_lost = claim.disturbed and not claim.resolved
+    earlier_has_failed = claim.after > 0
+    return latest_may_have_started or earlier_was_lost or earlier_has_failed

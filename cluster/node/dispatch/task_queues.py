@@ -1,0 +1,529 @@
+"""The entry point of dispatching: decides which of a node's queued tasks start next.
+
+Kafka returns records in offset order, but a node must choose tasks by handler, priority and tenant. It therefore keeps
+an in-memory *index* of the unfinished tasks in its partitions, where tasks that share these properties form a
+*queue*. When workers are free, the `Dispatcher` chooses a queue, and `TaskQueues` delivers its first tasks to the code
+that runs them. That code later completes each record, so that its offset may be committed, or gives it back to wait
+again.
+
+    Kafka -> Index -> Dispatcher -> Deliver -> (the task runs) -> complete -> commit to Kafka
+
+Tasks also arrive from two other sources. Delayed tasks come from a delay topic when they are due. And a node with free
+workers can ask another node for some of its waiting tasks, which it receives as a *loan*.
+
+One task can reach several nodes, or be stored in several records. Before a record is delivered or lent, `_admit`
+therefore looks up the task's key (its ID) in the *ledger*, the state that Raft replicates:
+
+- If the task has already finished, the record is completed without running.
+- If the task is running elsewhere or awaits an operator's decision, the record is held outside its queue. The counters
+  call such a record "parked".
+- Otherwise the record is admitted.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from functools import partial
+from typing import assert_never
+
+from quorate.cluster.node.dispatch import loan_messages as loans
+from quorate.cluster.node.dispatch.borrower import Borrower
+from quorate.cluster.node.dispatch.dispatcher import Dispatcher
+from quorate.cluster.node.dispatch.filling import Filling
+from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
+from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.instructions import (
+    Copy,
+    Deliver,
+    Discard,
+    Instruction,
+    Ledger,
+    NodeState,
+    Revoke,
+    Slots,
+    TierResult,
+)
+from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
+from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.partition import Partition
+from quorate.cluster.node.dispatch.rereads import Rereads
+from quorate.cluster.node.dispatch.subqueue import Subqueue
+from quorate.cluster.node.dispatch.sweep import Sweep
+from quorate.cluster.node.dispatch.upkeep import Upkeep
+from quorate.cluster.node.limits.tenant_limits import TenantLimits
+from quorate.cluster.values.formats.envelope import keys_or_zeros
+from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
+from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
+from quorate.consensus import Claim
+
+# A task is in flight from its delivery, or the request to borrow it, until it is completed or given back.
+HANDLER_IN_FLIGHT_MAX = 20_000
+BATCH_BYTES = 4 << 20
+UNREADABLE_BATCH = 500
+# The interval between two passes over all queues (`_review_queues`). It grows with the number of queues.
+REVIEW_S = 0.25
+REVIEW_S_PER_QUEUE = 0.0001
+
+
+class TaskQueues:
+    """Makes the dispatching decisions, without I/O.
+
+    The caller passes in events as they arrive, calls `dispatch` when workers are free, and calls `turn` regularly for
+    the periodic work. It carries out the instructions that one call returns before it makes the next call.
+
+    In all methods, `now` is monotonic time in seconds, `wall_ms` is the wall clock, and `slots` is the free capacity of
+    this node's workers.
+
+    Args:
+        cache_bytes: The size of the index's cache of record contents, or *bodies*. Bodies that do not fit are read from
+            Kafka again when they are needed.
+        first_loan: The number from which this node numbers its requests for loans. It must differ between processes.
+
+    Attributes:
+        summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
+        tenants: The per-tenant concurrency limits. The nodes divide each limit among themselves, and the caller obtains
+            this node's share from the ledger.
+        counters: Event counts by name.
+        open_offsets: Returns the unfinished offsets of a handler and tenant.
+    """
+
+    def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
+        self._ledger, self._node = ledger, node
+        self._index = Index(cache_bytes)
+        self._dispatcher = Dispatcher()
+        self._held = HeldRecords(ledger)  # the records that `_admit` holds outside their queue
+        self._borrower = Borrower(first_loan)  # the loans from other nodes
+        self._filling = Filling(self._index, self._borrower, node)  # the batches that wait for more tasks
+        self._lender = Lender(self._index, ledger, node, self._filling)  # the loans to other nodes
+        # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
+        self._ordering = Ordering(self._index, ledger, node.orders)
+        # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
+        # others to the end of their partition so that the committed offset can advance.
+        self._sweep = Sweep(self._index, self._ordering, ledger, node, self._is_busy)
+        # Plans the reads from Kafka by offset: for the cache, the sweep, and loans that arrive without bodies.
+        self._rereads = Rereads(self._index, self._sweep)
+        # Reports the offsets to commit, hands partitions over, and builds `summary`.
+        self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
+        self.tenants = TenantLimits()
+        self.summary = IndexSummary()
+        self.counters = self._sweep.counters
+        self.open_offsets = self._index.open_offsets
+        self._rules = node.rules  # the operators' pauses, purges, renames and tenant limits
+        self._session = ledger.session  # the node's leased membership in the ledger
+        self._next_review_s = 0.0
+        self._in_flight: Counter[str] = Counter()  # by handler
+        self._out: list[Instruction] = []
+        self._now, self._wall_ms = 0.0, 0
+        self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
+        self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
+
+    def waiting(self) -> Counter[tuple[str, str]]:
+        """Return how many tasks wait here or could be borrowed, by handler and *kind*, a category of its tasks."""
+        return self._index.waiting + self._borrower.offered()
+
+    @property
+    def is_handing_over(self) -> bool:
+        """Whether a partition is being passed on gracefully to another node."""
+        return bool(self._upkeep.leaving)
+
+    def has_candidates(self) -> bool:
+        """Return whether `dispatch` may find anything to do."""
+        # Each `woken` is an ordered set (a dict) of queues that may have become able to run. `_wake` empties them.
+        return bool(self._dispatcher or self._index.woken or self._borrower.woken or self.tenants.woken)
+
+    def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
+        """Return how long the caller may sleep before it calls `turn` again, if no event arrives."""
+        if may_dispatch and (self._index.woken or self.tenants.woken):
+            return 0.0
+        if self._upkeep.leaving or self._lender.is_settling:
+            return OFFER_INTERVAL_S
+        due_times = self._lender.next_offer_s, self._held.next_poll_s, self._ordering.next_poll_s, self._filling.next_s
+        return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
+
+    def handle_log_event(
+        self, event: LogEvent, now: float, wall_ms: int, *, is_connected: bool = True
+    ) -> list[Instruction]:
+        """Handle an event from Kafka. `is_connected` says whether the local replica of the ledger is current.
+
+        An *assignment* is one period of owning a partition. When it is about to end (`Leaving`) or has ended
+        (`Closed`), `Revoke` tells the caller not to start the tasks that were delivered from that partition.
+        """
+        self._now, self._wall_ms = now, wall_ms
+        match event:
+            case Scanned():
+                self._ordering.scanned(event.groups)
+                self._index.add(event, now)
+            case Fetched():
+                self._handle_fetched(event, is_connected=is_connected)
+            case Opened():
+                self._index.open(event, now)
+            case Leaving(partition=(_, _, assignment)):
+                if (partition := self._index.partitions.get(assignment)) is not None:
+                    partition.is_leaving = True
+                    self._upkeep.leaving.add(assignment)
+                    self._out.append(Revoke((Source.INDEX, assignment)))
+            case Closed(partition=(_, _, assignment)):
+                self._upkeep.leaving.discard(assignment)
+                self._index.close(assignment)
+                self._held.close(assignment)
+                self._ordering.close(assignment)
+                self._out.append(Revoke((Source.INDEX, assignment)))
+            case _:
+                assert_never(event)
+        return self._take_instructions()
+
+    def receive(self, peer: str, data: bytes, now: float, wall_ms: int, *, may_lend: bool) -> list[Instruction]:
+        """Handle another node's message about lending or borrowing tasks."""
+        self._now, self._wall_ms = now, wall_ms
+        match message := loans.decode_message(data):
+            case loans.Offers():
+                self._borrower.receive_offers(peer, message, now)
+            case loans.Ask() if not self._lender.has_lent(peer, message.number):
+                self._lend(peer, message, may_lend=may_lend and not self._node.is_paused(message.queue))
+            case loans.Loan() if message.number not in self._borrower.loans():
+                self._borrow(peer, message)
+            case loans.Settle() | loans.Holding():
+                self._lender.receive(peer, message, now)
+        return self._take_instructions()
+
+    def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
+        """Start as many due tasks from a delay topic (a *tier*) as the free slots allow.
+
+        The others are returned in a `TierResult`, and go to the task topic.
+        """
+        queue, count = records.origin.queue, 0
+        must_wait = self._is_restricted(queue) or self._filling.applies_to(queue)
+        if slots is not None and self._may_run(queue) and not must_wait:
+            count = slots.room(queue.handler, queue.kind)
+        if records.offsets[count:]:
+            self._out.append(TierResult(records.origin, records.offsets[count:], is_finished=False))
+        if count:
+            self._start(records.only(range(min(count, len(records.offsets)))))
+        return self._take_instructions()
+
+    def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
+        """Record that delivered tasks are finished."""
+        self._count_in_flight(origin.queue, -len(offsets))
+        self._settle(origin, offsets, is_finished=True)
+        if origin.queue.ordered:
+            self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
+        return self._take_instructions()
+
+    def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
+        """Record that delivered tasks are to be dispatched again."""
+        self._count_in_flight(origin.queue, -len(offsets))
+        self.counters["parked_again"] += len(offsets)
+        self._settle(origin, offsets, is_finished=False)
+        return self._take_instructions()
+
+    def needs_copy(self, copy: Copy, position: int) -> bool:
+        """Return whether to write this record of `copy`. It is given up once the original is finished or not owned."""
+        assignment, offset = copy.origin.assignment, copy.offsets[position]
+        partition = self._index.partitions.get(assignment)
+        if not (is_needed := partition is not None and offset in partition.open):
+            self._sweep.end_copies(assignment, [offset])
+        return is_needed
+
+    def copied(self, copy: Copy, positions: Sequence[int]) -> None:
+        """Forget the originals of copied records. `positions` says which records of `copy` Kafka has replicated."""
+        offsets = {copy.offsets[at] for at in positions}
+        self._sweep.end_copies(copy.origin.assignment, offsets)
+        self._index.remove(copy.origin, list(offsets))
+        self._ordering.remove(copy.origin, offsets)
+        keys = keys_or_zeros([copy.keys[at] for at in positions])
+
+        def was_copied(held: tuple[RecordOrigin, int]) -> bool:
+            origin, offset = held
+            return origin == copy.origin and offset in offsets
+
+        self._held.discard(keys, was_copied)
+
+    def ran(self, queue: QueueId, extra_s: float) -> None:
+        """Charge a tenant, for fair scheduling, with the time that its task ran longer than the handler's mean."""
+        self._dispatcher.correct(queue, extra_s)
+
+    def dispatch(self, slots: Slots, bytes_max: int, now: float, wall_ms: int) -> list[Instruction]:
+        """Deliver or ask to borrow tasks to fill the free slots, with bodies of about `bytes_max` bytes at most."""
+        self._now, self._wall_ms, self._bytes_left, self._bytes_taken = now, wall_ms, bytes_max, {}
+        self._refresh_rules()
+        self._wake()
+        # Keep slots free for tasks that are on their way: requested loans, loans whose bodies are being read, and
+        # tenants that wait for their share of a limit.
+        for _, ask, _ in self._borrower.asks.values():
+            slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
+        for records in self._rereads.loans():
+            slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
+        for handler, kind in self.tenants.slots_to_reserve(now):
+            slots.reserve(handler, kind, 1)
+        self._dispatcher.run(slots, self._may_dispatch, partial(self._take, slots))
+        # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
+        if (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
+            self._take_local(UNREADABLE, UNREADABLE_BATCH)
+        return self._take_instructions()
+
+    def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> list[Instruction]:
+        """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
+        self._now, self._wall_ms, out = now, wall_ms, self._out
+        # Borrowed tasks must not start once the session in which they were borrowed has ended.
+        if self._session != (session := self._ledger.session):
+            self._session = session
+            out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
+        self._refresh_rules()
+        finished, unblocked = self._held.poll(self._is_busy, now)
+        for origin, offset in finished:
+            self._index.complete(origin, [offset])
+        for origin, offset in unblocked:
+            self._index.give_back(origin, [offset])
+            self.counters["parked_freed"] += 1
+        out += self._ordering.poll(now)
+        self._filling.poll(now)
+        for ask in self._borrower.expire(now):
+            self._count_in_flight(ask.queue, -ask.tasks)
+        self._lender.settle(now)
+        if now >= self._next_review_s:
+            self._review_queues(is_connected=is_connected)
+        out += self._upkeep.progress(now)
+        out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
+        out += self._borrower.report(now)
+        out += self._lender.offer(now, may_lend=is_connected)
+        return self._take_instructions()
+
+    def _refresh_rules(self) -> None:
+        if self._node.rules is not self._rules:
+            self._rules, self._next_review_s = self._node.rules, self._now
+            self.tenants.wake_all()
+
+    def _review_queues(self, *, is_connected: bool) -> None:
+        """Remove empty queues from the dispatcher, plan the sweeps and update `summary`."""
+        self._wake()
+        self._dispatcher.prune(lambda queue: self._index.waiting_in(queue) > 0 or self._borrower.offered_in(queue) > 0)
+        self._filling.prune()
+        if is_connected:
+            self._sweep.plan(self._now, self._wall_ms)
+        self.summary = self._upkeep.summary()
+        self.counters["parked_waiting"] = sum(count.held for count in self.summary.counts)
+        queue_count = sum(count.queues for count in self.summary.counts)
+        self._next_review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * queue_count
+
+    def _wake(self) -> None:
+        """Tell the dispatcher about the queues that may have become able to run."""
+        for woken in (self._index.woken, self._borrower.woken, self.tenants.woken):
+            for queue in woken:
+                self._dispatcher.wake(queue)
+            woken.clear()
+
+    def _may_run(self, queue: QueueId) -> bool:
+        is_below_limit = self._in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
+        return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
+
+    def _may_dispatch(self, queue: QueueId) -> bool:
+        return self._bytes_allowed(queue.handler) > 0 and self._may_run(queue)
+
+    def _bytes_allowed(self, handler: str) -> int:
+        """Return how many more bytes of bodies a handler may take. It must leave as many free as it has in flight."""
+        held_bytes = self._node.held_bytes.get(handler, 0) + self._bytes_taken.get(handler, 0)
+        return (self._bytes_left - held_bytes + 1) // 2
+
+    def _is_restricted(self, queue: QueueId) -> bool:
+        """Return whether the queue's tasks must run in order, or count toward a tenant's limit.
+
+        If such a task kept running on a node that was cut off, another node could start the next one too early. So
+        the node must first *claim* the task in the ledger, and it stops its claimed tasks if it loses its lease.
+        """
+        return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
+
+    def _take(self, slots: Slots, queue: QueueId, count: int) -> int:
+        """Start or ask to borrow up to `count` tasks of a queue. Return how many, or 0 if it has none for now."""
+        count = self._filling.allow(queue, count, self._now, self._wall_ms)
+        taken = count and self._take_within_tenant_limit(slots, queue, count)
+        self._filling.took(queue, taken)
+        return taken
+
+    def _take_within_tenant_limit(self, slots: Slots, queue: QueueId, count: int) -> int:
+        tenant_limit = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
+        if tenant_limit:
+            handler_kind = queue.handler, queue.kind
+            was_reserved = handler_kind in self.tenants.slots_to_reserve(self._now)
+            count = min(count, self.tenants.capacity(queue, tenant_limit, self._now))
+            if not count:
+                # The call to `capacity` may have requested a share of the tenant's limit for this node. Keep a slot
+                # free until the share is granted, unless one is already reserved.
+                if not was_reserved and handler_kind in self.tenants.slots_to_reserve(self._now):
+                    slots.reserve(queue.handler, queue.kind, 1)
+                return 0
+        taken = self._take_local(queue, count)
+        if taken or self._index.waiting_in(queue):  # local tasks go first, even if their bodies are still being read
+            return taken
+        if (request := self._borrower.ask(queue, count, self._now)) is not None:
+            taken, message = request
+            self._count_in_flight(queue, taken)
+            self._out.append(message)
+        elif tenant_limit:
+            self.tenants.mark_empty(queue)
+        return taken
+
+    def _take_local(self, queue: QueueId, count: int) -> int:
+        """Start up to `count` tasks from this node's own partitions, and return how many."""
+        # A queue has a twin if only some of its tasks have an expiry time. Take from the twin with the older tasks.
+        older_queue = self._index.oldest_variant(queue)
+        bytes_max = max(1, min(BATCH_BYTES, self._bytes_allowed(queue.handler)))
+        records = self._ordering.take(older_queue, count, bytes_max, self._now, self._wall_ms)
+        if records is None:
+            return 0
+        size = sum(map(len, records.values))
+        self._bytes_left -= size
+        self._bytes_taken[queue.handler] = self._bytes_taken.get(queue.handler, 0) + size
+        started = self._start(records)
+        if not started and self._index.waiting_in(queue):
+            self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
+        return started
+
+    def _start(self, records: RawRecords) -> int:
+        """Deliver the records that pass `_admit`, and return how many."""
+        records, _, claims = self._admit(records, is_lending=False)
+        queue = records.origin.queue
+        if records.offsets:
+            if self._is_restricted(queue):
+                records = records._replace(must_claim=True)
+            self._count_in_flight(queue, len(records.offsets))
+            self._out.append(Deliver(records, claims))
+        return len(records.offsets)
+
+    def _admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
+        """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims.
+
+        A claim gives one node the sole right to run a task. A key is *executed* once its task has finished.
+        """
+        origin, keys = records.origin, keys_or_zeros(records.keys)
+        claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
+        executed = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
+        # Hold the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
+        to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
+        # Hold the tasks that are out on loan. When lending, also hold those that are in flight here.
+        if is_lending or self._lender.keys:
+            to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
+        # Hold the sweep's copy of a record while the original is still in flight or on loan.
+        if self._sweep.copied_busy:
+            to_hold.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
+        if to_hold or any(executed):
+            rows = list(zip(keys, records.offsets, executed, strict=True))
+            self._settle(origin, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
+            self._hold(
+                origin, [(key, offset) for key, offset, is_executed in rows if key in to_hold and not is_executed]
+            )
+            positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in to_hold]
+            records, keys = records.only(positions), [keys[at] for at in positions]
+        if (
+            records.suspect_below
+            and origin.source is Source.INDEX
+            and (subqueue := self._index.subqueue(origin)) is not None
+        ):
+            # The partition's previous owner died, and may have been running the first tasks of each queue. These
+            # *suspects* must be claimed. Count them down, so that the tasks after them can run without a claim.
+            subqueue.suspects -= len(keys)
+        return records, keys, claims
+
+    def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
+        """Hold `(key, offset)` pairs outside their queue. Borrowed and delayed records return to their source."""
+        if origin.source is not Source.INDEX:
+            self._settle(origin, [offset for _, offset in rows], is_finished=False)
+            return
+        self.counters["parked"] += len(rows)
+        for key, offset in rows:
+            self._held.add(origin, key, offset)
+
+    def _settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
+        """Report finished or returned records to their source: the index, the lending node or a delay topic."""
+        if not offsets:
+            return
+        match origin.source:
+            case Source.INDEX:
+                (self._index.complete if is_finished else self._index.give_back)(origin, offsets)
+            case Source.LOAN:
+                self._borrower.settle(origin, offsets, is_finished=is_finished)
+            case Source.TIER:
+                self._out.append(TierResult(origin, offsets, is_finished, was_dispatched=True))
+
+    def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool) -> None:
+        count = min(ask.tasks, LOAN_TASKS_MAX)
+        keys: Sequence[int] = ()
+        records = self._ordering.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
+        if records is not None:
+            records, keys, _ = self._admit(records, is_lending=True)
+            self.counters["passed_on"] += len(keys)
+        self._out.append(self._lender.lend(peer, ask, records, keys, self._now))
+
+    def _borrow(self, peer: str, loan: loans.Loan) -> None:
+        """Start the tasks of a loan, request their bodies if it has none, or return it if it is no longer wanted."""
+        ask, origin = self._borrower.accept(peer, loan)
+        stored_s = self._now - loan.waited_ms / 1000
+        records = RawRecords(
+            origin,
+            loan.keys,
+            loan.values,
+            loan.offsets,
+            must_claim=True,
+            suspect_below=loan.suspect_below,
+            stored_s=stored_s,
+        )
+        if ask is not None:
+            self._count_in_flight(ask.queue, -ask.tasks)
+            self._filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
+        if ask is None or not self._may_run(ask.queue):
+            self._settle(origin, loan.offsets, is_finished=False)
+        elif loan.values:
+            self.counters["borrowed"] += self._start(records)
+        elif loan.offsets:
+            self._count_in_flight(ask.queue, len(loan.offsets))
+            self._out.append(self._rereads.for_loan(records))
+
+    def _handle_fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
+        """Pass records that were read again to whatever asked for them: a body cache, a sweep or a loan."""
+        match purpose := self._rereads.answered(fetched, self._now):
+            case Subqueue():  # read to fill the cache of one queue in one partition
+                vanished = self._index.fill(purpose, fetched, self._now)
+                if vanished is not None:
+                    self._out.append(vanished)
+            case Partition() if not is_connected:  # read for a sweep, but the ledger's replica may be outdated
+                pass  # the sweep could discard a task that a new owner has claimed; it reads the range again later
+            case Partition():  # read for a sweep
+                for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
+                    if isinstance(instruction, Discard):
+                        self._count_in_flight(instruction.records.origin.queue, len(instruction.records.offsets))
+                    self._out.append(instruction)
+            case _:  # read for a loan that arrived without bodies
+                self._start_borrowed(purpose.records, fetched)
+
+    def _start_borrowed(self, records: RawRecords, fetched: Fetched) -> None:
+        """Start the tasks of a loan whose bodies were read from Kafka, and give back those that were not found."""
+        # Match the key too, because an offset may hold another record after a broker failover.
+        groups = (group for group in fetched.groups if group.queue == records.origin.queue)
+        found = {
+            (offset, key): value
+            for group in groups
+            for offset, key, value in zip(group.offsets, group.keys, group.values, strict=True)
+        }
+        values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
+        missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
+        self._count_in_flight(records.origin.queue, -len(values))
+        self._settle(records.origin, missing, is_finished=False)
+        if positions := [at for at, value in enumerate(values) if value]:
+            self.counters["borrowed"] += self._start(records._replace(values=values).only(positions))
+
+    def _count_in_flight(self, queue: QueueId, change: int) -> None:
+        """Adjust the number of tasks in flight for the queue's handler and tenant."""
+        self._in_flight[queue.handler] += change
+        if not self._in_flight[queue.handler]:
+            del self._in_flight[queue.handler]
+        if queue.tenant:
+            self.tenants.add_running(queue, change)
+
+    def _is_busy(self, key: int) -> bool:
+        """Return whether the task is in flight on this node or lent to another."""
+        return key in self._node.in_flight or key in self._lender.keys
+
+    def _take_instructions(self) -> list[Instruction]:
+        out, self._out = self._out, []
+        return out

@@ -1,0 +1,109 @@
+"""Stores finished runs in the history topic once a second, and searches that topic.
+
+The history is in Kafka, so any node can answer for the whole cluster. `HistoryBuffer` buffers the finished runs, and
+leaves out some successful ones under load. They are written in *blocks*, one Kafka record each, to a single partition.
+
+A search goes backward from the newest block. It stops when the page is full, or after a few seconds, and returns a
+cursor for the next page. A cursor is "OFFSET:ROWS": the block at which to continue, and how many of its runs are still
+to be searched.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Sequence
+
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.writing.delivery_reports import Answer
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.history_block import encode_blocks
+from quorate.cluster.values.log.topics import history_topic
+from quorate.cluster.values.views import HistoryPage, TaskFilter
+
+PARTITION = 0
+SCAN_S = 3.0  # the longest that one call scans
+PAGE_RUNS_MAX = 500
+
+_log = logging.getLogger(__name__)
+
+
+class TaskHistory:
+    """The run history, if `is_kept` enables it. Thread-safe. Call `store` once a second and after the last run."""
+
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        producer: TaskProducer,
+        history_buffer: HistoryBuffer,
+        *,
+        node: str,
+        is_kept: bool,
+    ) -> None:
+        self._kafka, self._topic, self._producer = kafka, history_topic(prefix), producer
+        self._history_buffer = history_buffer
+        self._node, self._is_enabled = node, is_kept
+        self._store_lock = threading.Lock()
+        self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
+
+    def store(self) -> None:
+        """Write to Kafka the runs that have ended since the last call."""
+        with self._store_lock:
+            runs, left_out = self._history_buffer.take()
+            self.counters["history_runs"] += len(runs)
+            self.counters["history_left_out"] += left_out
+        for block in encode_blocks(self._node, runs, left_out):
+            self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
+
+    def cancelled(self, keys: Sequence[int]) -> None:
+        """Record that the tasks with these keys were cancelled, without waiting for the next periodic `store`.
+
+        If the Raft state is lost, it is rebuilt from Kafka, where the history is the only trace of a cancellation.
+        """
+        self._history_buffer.record_cancelled(keys)
+        self.store()
+
+    def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
+        """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
+        validate_filter(run_filter)
+        position = parse_cursor(cursor)
+        if not self._is_enabled:
+            return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
+        deadline = time.monotonic() + min(SCAN_S, timeout_s / 2)
+        search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
+        cursor_offset, rows_left = position or (None, 0)
+        # Read the blocks below this offset, or all if it is None. Include the cursor's block if it has runs left.
+        stop_offset = cursor_offset + 1 if cursor_offset is not None and rows_left else cursor_offset
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+            log_start, log_end = topic.ends.get(PARTITION, (0, 0))
+            oldest_searched = log_end if stop_offset is None else min(stop_offset, log_end)
+            has_more = False
+            for record in topic.newest_first(PARTITION, stop_offset):
+                search.scan(record, rows_left if record.offset == cursor_offset else None)
+                oldest_searched = record.offset
+                if search.is_over:  # all older blocks are before the filter's time range
+                    break
+                if search.is_full or time.monotonic() >= deadline:
+                    has_more = search.cursor != f"{log_start}:0"  # that cursor means that the oldest block is finished
+                    break
+        return HistoryPage(
+            runs=tuple(sorted(search.found, key=lambda run: run.ended_ms, reverse=True)),
+            cursor=search.cursor if has_more else "",
+            # The progress of the search over all pages so far: `looked` of `total` blocks.
+            looked=log_end - (oldest_searched if has_more else log_start),
+            total=log_end - log_start,
+            back_to_ms=search.back_to_ms,
+            left_out=search.left_out,
+        )
+
+    def _on_delivery(self, answers: Sequence[Answer]) -> None:
+        """Count failed writes. They are not retried, because the history is kept on a best-effort basis."""
+        for _, reason in answers:
+            if reason is not None:
+                self.counters["history_lost"] += 1
+                _log.debug("history_not_stored why=%s", reason)

@@ -1,0 +1,360 @@
+"""Performs the I/O of `TaskLife`: feeds it events, and carries out its instructions.
+
+Ledger calls go through `LedgerCalls`, Kafka writes through `ReliableStore`, and checks and runs to the executor.
+
+Claims are valid only while the node renews its *lease* in the ledger. If it cannot, claimed runs are interrupted two
+seconds before the lease ends. The executor also knows when the lease ends, in case this process is suspended.
+
+Only the node's *flow thread*, which dispatches all tasks, uses this object. It calls `turn` after each batch of events.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import repeat
+from typing import assert_never
+
+from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.history.history_buffer import LONG_S, NO_TIMES, HistoryBuffer
+from quorate.cluster.node.lifecycle.events import (
+    CheckAnswered,
+    ClaimAnswered,
+    DoubtAnswered,
+    Event,
+    LeaseChanged,
+    MarkAnswered,
+    RunsEnded,
+    RunsSucceeded,
+    SessionOpened,
+    Tick,
+    WriteAcked,
+)
+from quorate.cluster.node.lifecycle.failed_runs import ENDINGS, dead_record, describe_end, retry_record
+from quorate.cluster.node.lifecycle.instructions import (
+    Check,
+    Claim,
+    Clear,
+    Complete,
+    Doubt,
+    Fail,
+    GiveBack,
+    Instruction,
+    MarkClaimed,
+    MarkUnclaimed,
+    Release,
+    Run,
+    Stop,
+    StoreDead,
+    StoreResults,
+    StoreRetry,
+)
+from quorate.cluster.node.lifecycle.ledger_calls import LedgerCalls
+from quorate.cluster.node.lifecycle.live_task import Ending, Record, RunEnd
+from quorate.cluster.node.lifecycle.record_classifier import Undecodable
+from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.retries.failure_log import FailureLog
+from quorate.cluster.node.retries.retry_record import RetryPlanner
+from quorate.cluster.values.formats.dead_record import ORDERED_PARTITION, encode_dead
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.history_block import RunState
+from quorate.cluster.values.log.topics import dead_topic, results_topic
+from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
+from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
+
+LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
+KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
+
+ToStore = StoreResults | StoreRetry | StoreDead | Undecodable
+
+
+class LifeDriver:
+    """Connects `life` to the ledger, Kafka and the executor.
+
+    The caller empties three lists. `runs` and `unclaimed_runs` have the tasks that are ready for the executor.
+    `settled` has the records that were completed or given back.
+
+    `starting` counts the tasks that will need a worker slot once their claim or check is answered. It is keyed by
+    handler and *kind*, an optional name for a subset of the handler's tasks.
+
+    Args:
+        ledger: The ledger's API.
+        executor: Runs handlers and checks.
+        life: The state machine.
+        retrying: Decides whether and when a failed task is retried.
+        store: Writes results, retries and dead-letter records to Kafka.
+        history_buffer: Records runs in the run history.
+        wake: Wakes the flow thread when the ledger has answered.
+    """
+
+    def __init__(
+        self,
+        ledger: KeyService,
+        executor: Executor,
+        life: TaskLife,
+        retrying: RetryPlanner,
+        store: ReliableStore[ToStore],
+        history_buffer: HistoryBuffer,
+        *,
+        wake: Callable[[], None],
+    ) -> None:
+        self._prefix, self._ledger, self._executor = retrying.prefix, ledger, executor
+        self._retry_planner, self.store, self._history_buffer = retrying, store, history_buffer
+        self._ledger_calls = LedgerCalls(ledger, wake)
+        self.failures = FailureLog()
+        self._checks: list[Task] = []
+        self._starting_by_key: dict[int, tuple[str, str]] = {}  # the handler and kind of each task in `starting`
+        self.session = 0  # the ID under which this node holds its lease, or 0 before it has one
+        self._has_lease = True
+        self._lease_in_executor = (0, 0.0)  # the session and expiry time that were last passed to the executor
+        self.life = life
+        self.runs: list[Task] = []
+        self.unclaimed_runs: list[Task] = []
+        self.settled: list[Complete | GiveBack] = []
+        self.starting: Counter[tuple[str, str]] = Counter()
+        steps = ("claimed", "recovered", "checked", "retried", "doubted", "marked", "died", "lost")
+        outcomes = ("done", "dead", "cancelled", "expired", "abandoned", "overtaken")
+        self.counters = dict.fromkeys((*steps, *outcomes), 0)
+
+    def handle(self, event: Event, now: float) -> None:
+        """Pass an event to `TaskLife`, and carry out the instructions that it returns."""
+        for instruction in self.life.handle(event, now):
+            self._execute(instruction)
+
+    def dead_letter(self, record: Undecodable) -> None:
+        """Write a record that is not a task to the dead-letter topic, and then complete it."""
+        self.store.store(record, dead_topic(self._prefix), [(record.raw_key, encode_dead(record.reason, record.value))])
+
+    def succeeded(
+        self, keys: Sequence[int], run_s: Mapping[int, float], now: float, results: Sequence[bytes] = ()
+    ) -> None:
+        """Report successful runs. `run_s` has the run times of those that took at least `LONG_S`."""
+        self._record_sample(keys, RunState.DONE, run_s)
+        self.handle(RunsSucceeded(keys=keys, results=results), now)
+
+    def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
+        """Turn the executor's outcomes of finished runs and checks into events for `TaskLife`."""
+        without_results: list[int] = []
+        results: dict[int, bytes] = {}
+        endings: list[RunEnd] = []
+        done = Status.DONE
+        for outcome in outcomes:
+            if outcome.checked is not None:
+                self._checked(outcome.seq, *outcome.checked, now)
+            elif outcome.status is not done:
+                if (record := self.life.record(outcome.key)) is not None:
+                    endings.append(self._ending(outcome, record))
+            elif outcome.result is None:
+                without_results.append(outcome.key)
+            else:
+                results[outcome.key] = outcome.result
+        run_s = {outcome.key: outcome.wall_s for outcome in outcomes if outcome.wall_s >= LONG_S}
+        if without_results:
+            self.succeeded(without_results, run_s, now)
+        if results:
+            self.succeeded(list(results), run_s, now, list(results.values()))
+        if endings:
+            self.handle(RunsEnded(endings=endings), now)
+
+    def _checked(self, key: int, answer: Answer, why: str, now: float) -> None:
+        self.counters["checked"] += 1
+        self._release_slots([key])
+        if answer is Answer.DONE:
+            error = f"not run: the check reported that the task had already taken effect ({why})"
+            self._record_run(key, RunState.DONE, error=error)
+        self.handle(CheckAnswered(key=key, answer=answer, why=why), now)
+
+    def turn(self, now: float, *, has_mark_waiters: bool) -> None:
+        """Process the answers of Kafka and the ledger, follow the lease, run the timers, and send new calls.
+
+        `has_mark_waiters` is as in `LedgerCalls`.
+        """
+        self._ledger_calls.has_mark_waiters = has_mark_waiters
+        for request, positions in self.store.stored(now):
+            if isinstance(request, Undecodable):
+                self.settled.append(Complete(origin=request.origin, offsets=[request.offset]))
+            elif isinstance(request, StoreResults):
+                self.handle(WriteAcked(keys=[request.keys[at] for at in positions]), now)
+            else:
+                self.handle(WriteAcked(keys=[request.key]), now)
+        self.store.send_again(now)
+        for event in self._ledger_calls.events(now):
+            self._count_answer(event)
+            self.handle(event, now)
+        self._check_lease(now)
+        due = self.life.next_due()
+        if due is not None and due <= now:
+            self.handle(Tick(), now)
+        if self._checks:
+            self._send_checks()
+        self._ledger_calls.send(now)
+
+    def wait_s(self, now: float, longest_s: float) -> float:
+        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
+        due = self.life.next_due()
+        if due is not None:
+            longest_s = min(longest_s, max(0.0, due - now))
+        return self._ledger_calls.wait_s(now, longest_s)
+
+    @property
+    def ledger_retries(self) -> int:
+        return self._ledger_calls.repeats
+
+    def _check_lease(self, now: float) -> None:
+        """Pass the lease to the executor, and notify `TaskLife` of a new session or a lost or regained lease."""
+        session, until = self._ledger.lease()
+        if (session, until) != self._lease_in_executor:
+            self._lease_in_executor = session, until
+            self._executor.hold(session, until)  # this session's tasks may run until then
+        if not session:
+            return
+        if session != self.session:
+            self.session, self._has_lease = session, True
+            self.handle(SessionOpened(session=session), now)
+        is_held = until - LEASE_MARGIN_S > now
+        if is_held != self._has_lease:
+            self._has_lease = is_held
+            self.handle(LeaseChanged(is_held=is_held), now)
+
+    def _ending(self, outcome: Outcome, record: Record) -> RunEnd:
+        """Describe an unsuccessful run for `TaskLife`."""
+        key, ending = outcome.key, ENDINGS[outcome.status]
+        if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
+            ending = Ending.FAILED  # only some of the workers have the handler
+        if ending in (Ending.FAILED, Ending.DIED):
+            self._history_buffer.save_failure_timing(key, outcome.wall_s)
+        if ending in (Ending.DIED, Ending.LOST):
+            self.counters[ending.value] += 1
+        return describe_end(ending, outcome, record, self._retry_planner)
+
+    def _record_sample(self, keys: Sequence[int], state: RunState, run_s: Mapping[int, float] = NO_TIMES) -> None:
+        """Add a sample of these tasks, which ended without an error, to the history."""
+        first_attempts: list[int] = []
+        for key in self._history_buffer.sample(keys, run_s):
+            if self.life.holds(key)[0] > 1:
+                self._record_run(key, state, run_s=run_s.get(key, 0.0))
+            elif key in self.life:
+                first_attempts.append(key)
+        if first_attempts:
+            values = [record.value for record in self.life.records(first_attempts)]
+            self._history_buffer.record_batch(first_attempts, values, state, run_s)
+
+    def _record_run(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
+        """Record a run in the history. A run without a claim counts as the first attempt."""
+        record = self.life.record(key)
+        if record is not None:
+            attempt, _session = self.life.holds(key)  # the attempt is 0 without a claim
+            self._history_buffer.record(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
+
+    def _send_checks(self) -> None:
+        try:
+            self._executor.check(self._checks)
+        except ExecutorFull:
+            return  # retried in the next turn
+        except ExecutorStopped:
+            pass  # the node is stopping, and the next owner recovers the unchecked tasks
+        self._checks = []
+
+    def _count_answer(self, event: Event) -> None:
+        """Update the counters, the reserved slots and the history for an answer of the ledger.
+
+        A mark is *overtaken* if another node has taken over the task. A task is *in doubt* if its check could not tell.
+        """
+        counters = self.counters
+        match event:
+            case ClaimAnswered():
+                self._release_slots(event.keys)
+                kinds = Counter([answer.kind for answer in event.answers])
+                counters["claimed"] += sum(kinds[kind] for kind in TAKEN)
+                counters["recovered"] += kinds[ClaimKind.RECOVER]
+            case MarkAnswered():
+                overtaken = event.answers.count(ExecuteAnswer.OVERTAKEN)
+                counters["overtaken"] += overtaken
+                counters[event.outcome] += len(event.keys) - overtaken
+                counters["marked"] += len(event.keys) - overtaken
+                if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
+                    self._record_sample(event.keys, RunState(event.outcome))
+            case DoubtAnswered():
+                counters["doubted"] += len(event.doubted)
+            case _:
+                pass
+
+    def _reserve_slots(self, tasks: Iterable[Task]) -> None:
+        """Count these tasks in `starting`."""
+        # `seq` is the task's key, also if the `Task` stands for its check.
+        added = {task.seq: (task.handler, task.kind) for task in tasks}
+        self._starting_by_key |= added
+        self.starting.update(added.values())
+
+    def _release_slots(self, keys: Iterable[int]) -> None:
+        """Stop counting these keys in `starting`. Keys that were not counted are ignored."""
+        removed = map(self._starting_by_key.pop, keys, repeat(None))  # `pop(key, None)` for each key
+        self.starting -= Counter(filter(None, removed))
+
+    def _execute(self, instruction: Instruction) -> None:
+        match instruction:
+            case Claim(pairs=pairs):
+                self._reserve_slots(record.task for record in self.life.records(key for key, _ in pairs))
+                self._ledger_calls.add(instruction)
+            case Doubt(key=key, why=why):
+                self._record_run(key, RunState.IN_DOUBT, error=why)
+                self._ledger_calls.add(instruction)
+            case Release() | Fail() | MarkClaimed() | MarkUnclaimed() | Clear():
+                self._ledger_calls.add(instruction)
+            case Run(tasks=tasks, session=0):
+                self.unclaimed_runs += tasks
+            case Run(tasks=tasks):
+                self.runs += tasks
+            case Check(tasks=tasks):
+                self._checks += tasks
+                self._reserve_slots(tasks)
+            case Stop(keys=keys):
+                self._executor.return_or_interrupt(keys, kill_after_s=KILL_AFTER_S)
+            case StoreResults(keys=keys, results=results):
+                records = list(zip(map(encode_key, keys), results, strict=True))
+                self.store.store(instruction, results_topic(self._prefix), records)
+            case StoreRetry() | StoreDead():
+                self._store_failure(instruction)
+            case Complete() | GiveBack():
+                self.settled.append(instruction)
+            case _:
+                assert_never(instruction)
+
+    def _store_failure(self, instruction: StoreRetry | StoreDead) -> None:
+        """Log a failure, add it to the history, and write the task's retry or dead-letter record to Kafka."""
+        record = self.life.record(instruction.key)
+        assert record is not None, "a copy of a task that is not here"
+        envelope, now_ms = decode_envelope(record.value), math.ceil(time.time() * 1000)
+        partition = None
+        match instruction:
+            case StoreRetry():
+                self.counters["retried"] += instruction.is_counted
+                self.failures.retrying(
+                    envelope.handler, instruction.key, instruction.attempt, instruction.after_s, instruction.error
+                )
+                self._history_buffer.record(
+                    instruction.key,
+                    record.value,
+                    RunState.FAILED,
+                    attempt=instruction.attempt,
+                    error=instruction.error,
+                    after_s=instruction.after_s,
+                )
+                forward = retry_record(instruction, record, self._retry_planner, now_ms)
+                topic, value = forward.topic, forward.value
+            case StoreDead():
+                self.failures.died(envelope.handler, instruction.key, instruction.attempt, instruction.reason)
+                self._history_buffer.record(
+                    instruction.key,
+                    record.value,
+                    RunState(instruction.outcome),
+                    attempt=instruction.attempt,
+                    error=instruction.reason,
+                )
+                topic, value = dead_topic(self._prefix), dead_record(instruction, record, self._retry_planner, now_ms)
+                partition = ORDERED_PARTITION if envelope.order else None
+            case _:
+                assert_never(instruction)
+        self.store.store(instruction, topic, [(encode_key(instruction.key), value)], partition=partition)

@@ -1,0 +1,191 @@
+"""Encodes and decodes `NodeNews`, the status that each node sends to the others every second, outside the Raft log.
+
+The status is JSON, so that during a rolling upgrade a node can ignore the fields that it does not know. Its size is
+bounded: a busy node reports only its oldest tasks and its newest progress reports. It lists the task counts of its
+largest queues individually, and adds up the rest.
+
+A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`. A node's
+*executor* runs its tasks.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
+from quorate.cluster.values.log.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.topics import DEFAULT_LANE
+from quorate.cluster.values.task import ProgressView
+from quorate.executor import AdaptiveLimit, Bottleneck
+
+KEYS_MAX = 500  # 10 kB per second to each peer
+PROGRESS_MAX = 100
+HANDLERS_MAX = 1000
+# Bounds `parameters` and `modules`, each for all handlers together. If a handler's parameters are left out, the other
+# nodes accept any arguments for it.
+PARAMETERS_CHARACTERS_MAX = 20_000
+NOTE_CHARACTERS_MAX = 100
+COUNTS_BYTES_MAX = 100_000
+_NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeNews:
+    """One node's status.
+
+    Attributes:
+        api: The address of the node's API.
+        lanes: The number of worker slots and the mean run time, by lane.
+        in_flight: The keys of the tasks that are running or queued in the node's executor.
+        progress: The progress that tasks have reported, by key.
+        handlers: The names of the handlers that the node can run.
+        absent: The handlers of remote workers that have not reconnected since the node restarted.
+        parameters: The parameter list of each handler, where known.
+        modules: The module that defines each handler.
+        run_s: The mean run time of each handler, where measured.
+        running: The number of running tasks of each handler that has any.
+        max_running: The declared concurrency limits of the handlers in `running`.
+        adaptive_limits: The executor's own concurrency limits that hold tasks back, by handler.
+        max_rate: The declared rate limits, by handler, in starts per second.
+        index: A summary of the node's index of the unfinished tasks in its Kafka partitions.
+        delayed: The number of delayed tasks in the cluster. Only the leader reports this.
+        has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
+    """
+
+    name: str = ""
+    api: str = ""
+    lanes: Mapping[str, LaneLoad] = field(default_factory=dict)
+    in_flight: Sequence[int] = ()
+    progress: Mapping[int, ProgressView] = field(default_factory=dict)
+    handlers: Sequence[str] = ()
+    absent: Sequence[str] = ()
+    parameters: Mapping[str, str] = field(default_factory=dict)
+    modules: Mapping[str, str] = field(default_factory=dict)
+    run_s: Mapping[str, float] = field(default_factory=dict)
+    running: Mapping[str, int] = field(default_factory=dict)
+    max_running: Mapping[str, int] = field(default_factory=dict)
+    adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)
+    max_rate: Mapping[str, float] = field(default_factory=dict)
+    index: IndexSummary = field(default_factory=IndexSummary)
+    delayed: int | None = None
+    has_waiters: bool = False
+
+
+def encode_news(news: NodeNews) -> bytes:
+    """Encode a status as JSON.
+
+    A node of Quorate 0.2 forwards tasks to peers whose status has a "reads" field. That field is deliberately not
+    written, so that no tasks are forwarded here.
+    """
+    index = news.index
+    data = {
+        "name": news.name,
+        "api": news.api,
+        "waiters": news.has_waiters,
+        "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
+        "handlers": list(news.handlers[:HANDLERS_MAX]),
+        "absent": list(news.absent[:HANDLERS_MAX]),
+        "parameters": _bounded_texts(news.parameters),
+        "modules": _bounded_texts(news.modules),
+        "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
+        "running": dict(list(news.running.items())[:HANDLERS_MAX]),
+        "max_running": dict(list(news.max_running.items())[:HANDLERS_MAX]),
+        "adaptive_limits": dict(list(news.adaptive_limits.items())[:HANDLERS_MAX]),
+        "max_rate": dict(list(news.max_rate.items())[:HANDLERS_MAX]),
+        "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
+        "delayed": news.delayed,
+        "in_hand": list(news.in_flight[:KEYS_MAX]),
+        "progress": [
+            [key, one.done, one.total, one.note[:NOTE_CHARACTERS_MAX]]
+            for key, one in list(news.progress.items())[-PROGRESS_MAX:]
+        ],
+    }
+    return json.dumps(data, separators=(",", ":")).encode()
+
+
+def _bounded_texts(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Truncate a mapping from handler name to text, so that it fits into `PARAMETERS_CHARACTERS_MAX`."""
+    included: dict[str, str] = {}
+    size_left = PARAMETERS_CHARACTERS_MAX
+    for name, text in parameters.items():
+        size_left -= len(name) + len(text)
+        if size_left < 0:
+            break
+        included[name] = text
+    return included
+
+
+def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
+    """Return the largest counts up to `COUNTS_BYTES_MAX`, and merge the others into one unnamed count per lane."""
+    named: list[QueueCount] = []
+    rest: dict[str, QueueCount] = {}
+    size_left = COUNTS_BYTES_MAX
+    for count in sorted(counts, key=unfinished, reverse=True):
+        if size_left > 0:
+            size_left -= len(json.dumps(count))
+            named.append(count)
+        else:
+            rest[count.lane] = add_counts(count._replace(handler="", kind=""), rest.get(count.lane, _NO_TASKS))
+    return [*named, *rest.values()]
+
+
+def decode_news(status: bytes) -> NodeNews:
+    """Decode a status. The result is empty if the peer has just started or its status cannot be read."""
+    try:
+        data = json.loads(status or b"{}")
+        return NodeNews(
+            name=str(data.get("name", "")),
+            api=str(data.get("api", "")),
+            lanes={
+                str(lane): LaneLoad(slots=int(slots), mean_s=float(mean_s))
+                for lane, (slots, mean_s) in data.get("lanes", {}).items()
+            },
+            handlers=tuple(str(name) for name in data.get("handlers", ())),
+            absent=tuple(str(name) for name in data.get("absent", ())),
+            parameters={str(name): str(text) for name, text in data.get("parameters", {}).items()},
+            modules={str(name): str(text) for name, text in data.get("modules", {}).items()},
+            run_s={str(name): float(run_s) for name, run_s in data.get("run_s", {}).items()},
+            running={str(name): int(count) for name, count in data.get("running", {}).items()},
+            max_running={str(name): int(count) for name, count in data.get("max_running", {}).items()},
+            adaptive_limits={
+                str(name): AdaptiveLimit(int(tasks), Bottleneck(why))
+                for name, (tasks, why) in data.get("adaptive_limits", {}).items()
+            },
+            max_rate={str(name): float(rate) for name, rate in data.get("max_rate", {}).items()},
+            index=_decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0))),
+            delayed=None if data.get("delayed") is None else int(data["delayed"]),
+            has_waiters=bool(data.get("waiters")),
+            in_flight=tuple(int(key) for key in data.get("in_hand", ())),
+            progress={
+                int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))
+                for key, done, total, note in data.get("progress", ())
+            },
+        )
+    except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+        return NodeNews()
+
+
+def _decode_index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: int, *_later: object) -> IndexSummary:
+    return IndexSummary(
+        counts=tuple(
+            # `QueueCount` has seven numbers. Ignore any that a later version adds.
+            QueueCount(str(handler), str(kind), str(lane), *map(int, numbers[:7]))
+            for handler, kind, lane, *numbers in counts
+        ),
+        partitions=tuple(map(int, partitions)),
+        index_bytes=int(index_bytes),
+        cached_bytes=int(cached_bytes),
+    )
+
+
+def _decode_parked(tasks: Mapping[str, int], _partitions: int) -> IndexSummary:
+    """Decode the "parked" field, which Quorate 0.2 sends instead of "index".
+
+    It counts only the tasks that are waiting because their handler is missing, by handler name.
+    """
+    return IndexSummary(
+        counts=tuple(_NO_TASKS._replace(handler=str(name), waiting=int(count)) for name, count in tasks.items())
+    )

@@ -1,0 +1,1 @@
+"""Status reports of nodes (`views.py`), and what `quorate status`, `top` and `doctor` conclude from them."""

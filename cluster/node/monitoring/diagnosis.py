@@ -1,0 +1,169 @@
+"""Finds current and impending problems in the nodes' reports, and suggests a remedy for each.
+
+A finding with `is_wrong` prevents something from working or will lose data. The others are early warnings.
+
+A node's `peer` is its Raft address, and the *ledger* is the state that Raft replicates.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from quorate.cluster.node.monitoring.health import is_upgrade_stalled, ledger_loss, pending_upgrade, problems_of
+from quorate.cluster.values.views import MachineView, NodeView
+
+MEBIBYTE = 1 << 20
+DISK_FREE_MIN = 1 << 30  # the journal allocates 64 MiB at a time, and a snapshot is as large as the ledger
+DISK_SHARE_MIN = 0.1
+DESCRIPTORS_MIN = 1024  # an idle node has 400 open, most of them to Kafka
+DESCRIPTORS_SHARE_MAX = 0.75
+MEMORY_SHARE_MAX = 0.9
+CORES_MIN = 1.0
+CLOCKS_APART_MS = 1_000  # clock skew shifts purges, delays and displayed times
+CLOCKS_FAR_APART_MS = 30_000
+CERTIFICATE_SOON = timedelta(days=30)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """One problem. `about` is a node, "cluster", "Kafka" or "disk"."""
+
+    is_wrong: bool
+    about: str
+    sentence: str
+
+
+def diagnose(nodes: Sequence[NodeView], machines: Sequence[MachineView], now: datetime) -> list[Finding]:
+    """Return the findings, errors first. The clock readings in `machines` must refer to the same moment."""
+    found = [Finding(is_wrong=one.is_wrong, about=one.about, sentence=one.sentence) for one in problems_of(nodes)]
+    found += [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines)]
+    found += [
+        Finding(is_wrong=is_upgrade_stalled(nodes), about="cluster", sentence=line) for line in pending_upgrade(nodes)
+    ]
+    if lines := ledger_loss(nodes):
+        found.append(Finding(is_wrong=False, about="cluster", sentence=f"{lines[0]} see `quorate status`"))
+    for machine in machines:
+        found += _machine(machine, now)
+    return sorted(found, key=lambda one: not one.is_wrong)
+
+
+def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
+    """Find nodes that do not respond, are not ready or are disconnected, and a missing leader."""
+    answered = {node.peer for node in nodes}
+    missing = {other.peer: other.name for node in nodes for other in node.peers if other.peer not in answered}
+    for peer, name in sorted(missing.items()):
+        yield Finding(
+            is_wrong=True,
+            about=name or peer,
+            sentence=f"the node is not responding: check its log and start it, or remove it with `quorate member remove {peer}`",
+        )
+    for node in nodes:
+        if not node.ready:
+            why = node.why_not_ready or "see its log, or /readyz on its --probes address"
+            yield Finding(is_wrong=True, about=node.name, sentence=f"the node is not ready: {why}")
+        for other in node.peers:
+            if other.peer in answered and not other.connected:
+                yield Finding(
+                    is_wrong=True,
+                    about=node.name,
+                    sentence=f"the node is not connected to {other.name or other.peer} at {other.peer}: "
+                    "check the network, firewalls and certificates",
+                )
+    if nodes and not any(node.is_leader for node in nodes):
+        yield Finding(
+            is_wrong=True, about="cluster", sentence="there is no leader: start enough voters to form a quorum"
+        )
+
+
+def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
+    """Find versions and settings that should be equal on all nodes but are not."""
+    values: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))  # setting -> value -> nodes
+    for machine in machines:
+        values["version"][machine.version].append(machine.node)
+        for name, value in machine.shared.items():
+            values[name][value].append(machine.node)
+    for name, by_value in values.items():
+        if len(by_value) > 1:
+            listing = ", ".join(f"{value} on {' and '.join(nodes)}" for value, nodes in sorted(by_value.items()))
+            is_version = name == "version"
+            advice = (
+                "finish the rolling upgrade"
+                if is_version
+                else f"restart all nodes with the same --{name.replace('_', '-')}"
+            )
+            yield Finding(
+                is_wrong=not is_version, about="cluster", sentence=f"{name} differs between nodes ({listing}): {advice}"
+            )
+
+
+def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
+    if not machines:
+        return
+    by_clock = sorted(machines, key=lambda one: one.now_ms)
+    first, last = by_clock[0], by_clock[-1]
+    apart_ms = last.now_ms - first.now_ms
+    if apart_ms > CLOCKS_APART_MS:
+        yield Finding(
+            is_wrong=apart_ms > CLOCKS_FAR_APART_MS,
+            about="cluster",
+            sentence=f"the clock of {last.node} is {apart_ms / 1000:.1f} s ahead of {first.node}: synchronize the clocks with NTP",
+        )
+
+
+def _topics(machines: Sequence[MachineView]) -> Iterator[Finding]:
+    problems = sorted({problem for machine in machines for problem in machine.topics})
+    if problems:
+        yield Finding(
+            is_wrong=True,
+            about="Kafka",
+            sentence=f"{len(problems)} topics are missing or misconfigured, for example {problems[0]}: run `quorate topics` for details",
+        )
+
+
+def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
+    """Find the problems of one node: Kafka access, handlers that did not load, resources and its certificate."""
+
+    def finding(sentence: str, *, is_wrong: bool = False) -> Finding:
+        return Finding(is_wrong=is_wrong, about=machine.node, sentence=sentence)
+
+    if machine.kafka_trouble:
+        yield finding(f"the node cannot use Kafka: {machine.kafka_trouble}", is_wrong=True)
+    for source in machine.sources:  # lists only the sources that have a problem
+        yield finding(f"cannot use the handlers from {source}", is_wrong=True)
+    free, share = machine.disk_free_bytes, machine.disk_free_bytes / max(1, machine.disk_bytes)
+    if free < DISK_FREE_MIN or share < DISK_SHARE_MIN:
+        yield finding(
+            f"the disk of {machine.data_dir} has {free // MEBIBYTE} MiB left ({share:.0%}): "
+            "free some space, because a node with a full disk cannot write its ledger",
+            is_wrong=free < DISK_FREE_MIN,
+        )
+    if (
+        machine.descriptors_max < DESCRIPTORS_MIN
+        or machine.descriptors > DESCRIPTORS_SHARE_MAX * machine.descriptors_max
+    ):
+        yield finding(
+            f"the limit on open files is {machine.descriptors_max}, and {machine.descriptors} are open: "
+            "raise `ulimit -n`, or LimitNOFILE= in the systemd unit",
+            is_wrong=True,
+        )
+    if machine.memory_bytes > MEMORY_SHARE_MAX * machine.memory_max_bytes:
+        yield finding(
+            f"{machine.memory_bytes // MEBIBYTE} of {machine.memory_max_bytes // MEBIBYTE} MiB of memory are in use: add memory, or "
+            f"reduce --workers"
+        )
+    if machine.cores < CORES_MIN:
+        yield finding(
+            f"the cgroup CPU limit is {machine.cores:g} cores: allow at least one core, "
+            "or other nodes may sometimes consider this node dead"
+        )
+    if machine.certificate_ends is not None:
+        expires_at = datetime.fromisoformat(machine.certificate_ends)
+        if expires_at - now < CERTIFICATE_SOON:
+            yield finding(
+                f"the node's certificate {'expired' if expires_at <= now else 'expires'} on {expires_at:%Y-%m-%d}: "
+                "create a new one with `quorate certs node`; the node loads it without a restart",
+                is_wrong=expires_at <= now,
+            )

@@ -1,0 +1,286 @@
+"""Builds the status reports ("views") that the API returns about this node and the cluster.
+
+Each public method of `NodeViews` builds one report, mostly by copying figures from three places:
+
+- The *ledger* is the state that Raft replicates.
+- The executor runs tasks in worker processes. It divides them into *lanes*, classes of tasks with similar cost.
+- The *index* is this node's in-memory list of the unfinished tasks in its Kafka partitions.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import fields
+from importlib import metadata
+from typing import Any, Protocol, TypeVar
+
+from quorate.cluster.kafka.access.problems import KafkaProblems
+from quorate.cluster.node.handlers.labels_table import LabelsTable, routing_labels
+from quorate.cluster.node.limits.drains import drained_nodes
+from quorate.cluster.node.limits.limits_table import LimitsState
+from quorate.cluster.node.limits.limits_view import limits_view
+from quorate.cluster.node.members.node_news import NodeNews, decode_news
+from quorate.cluster.node.monitoring.machine import inspect_machine
+from quorate.cluster.node.partitions.drain import Drain
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.values.formats.owner_record import LedgerLoss
+from quorate.cluster.values.log.queues import IndexSummary
+from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.views import (
+    BacklogView,
+    LabelView,
+    LanesView,
+    LaneView,
+    LimitsView,
+    MachineView,
+    MemberView,
+    NodeView,
+    PeerView,
+    ProblemView,
+    ReasonView,
+    RunnerView,
+    RunningView,
+    SourceView,
+)
+from quorate.consensus import KeyService
+from quorate.executor import Executor, ExecutorStatistics
+
+RUNNING_MAX = 20  # running tasks that are listed individually
+REASONS_MAX = 500  # scheduling decisions that are listed
+# The run time that the backlog report assumes for a delayed or parked (for example, paused) task. It is not zero,
+# because `BacklogView.work_s` must be above zero while there is any task.
+IDLE_S = 0.001
+LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
+BROKEN_STATES = ("failed", "refused")  # of handler sources, such as modules and plugins
+View = TypeVar("View")
+
+
+class Counted(Protocol):
+    """A part that counts what it does."""
+
+    @property
+    def counters(self) -> Mapping[str, int]: ...
+
+
+class NodeViews:
+    """Builds the views.
+
+    Args:
+        settings: The node's settings.
+        ledger: The ledger.
+        executor: The node's executor.
+        submits: Accepts submits, and knows the cluster's backlog.
+        limits: Returns the limits, pauses and drains that operators have set.
+        labels: The lanes that the nodes have measured for each handler.
+        why_not_ready: Returns why the node is not ready, or "" if it is.
+        counted: The parts whose counters are reported.
+        summary: Returns the task counts and size of the index.
+        lane_for: Returns the lane of a handler and task kind.
+        drain: Tracks how far this node has been drained.
+        problems: The node's lasting problems with Kafka.
+        loss: Returns the record of a lost ledger that the current one replaced, if any.
+    """
+
+    def __init__(
+        self,
+        settings: NodeSettings,
+        ledger: KeyService,
+        executor: Executor,
+        submits: Submits,
+        limits: Callable[[], LimitsState],
+        labels: LabelsTable,
+        *,
+        why_not_ready: Callable[[], str],
+        counted: Sequence[Counted],
+        summary: Callable[[], IndexSummary],
+        lane_for: Callable[[str, str], str],
+        drain: Drain,
+        problems: KafkaProblems,
+        loss: Callable[[], LedgerLoss | None],
+    ) -> None:
+        self._settings, self._ledger, self._executor = settings, ledger, executor
+        self._submits, self._why_not_ready = submits, why_not_ready
+        self._limits, self._labels, self._counted = limits, labels, counted
+        self._summary, self._lane_for, self._drain = summary, lane_for, drain
+        self._problems, self._loss, self._started_at = problems, loss, time.monotonic()
+
+    def node(self) -> NodeView:
+        """Describe this node: its readiness, Raft state, lanes, peers and counters."""
+        ledger_stats = self._ledger.statistics()
+        executor_stats = self._executor.statistics()
+        peer_statuses = {peer: decode_news(status) for peer, (_, status) in self._ledger.peer_status().items()}
+        settings = self._settings
+        certificate_expiry = self._ledger.certificate_ends
+        why_not_ready = self._why_not_ready()
+        if not why_not_ready and not ledger_stats.ready:
+            has_leader = ledger_stats.leader is not None
+            why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
+        peers = []
+        for peer in ledger_stats.peers:
+            status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
+            peers.append(_view(PeerView, peer, name=status.name, api=status.api, peer=peer.address))
+        return NodeView(
+            name=settings.name,
+            peer=settings.listen,
+            api=settings.api,
+            pid=os.getpid(),
+            version=metadata.version("quorate"),
+            ready=not why_not_ready,
+            why_not_ready=why_not_ready,
+            leader=ledger_stats.leader,
+            is_leader=ledger_stats.is_leader,
+            term=ledger_stats.term,
+            session=ledger_stats.session,
+            executed=ledger_stats.executed_count,
+            high_water=ledger_stats.high_water,
+            state_hash=ledger_stats.state_hash,
+            kafka=settings.kafka,
+            worker_pids=executor_stats.workers,
+            handlers=tuple(sorted(self._executor.handlers)),
+            lanes=self._lanes(executor_stats),
+            peers=tuple(peers),
+            counters={
+                **{name: count for part in self._counted for name, count in part.counters.items()},
+                "uptime_s": int(time.monotonic() - self._started_at),
+                "index_bytes": self._summary().index_bytes,
+                "cached_bytes": self._summary().cached_bytes,
+                "in_doubt": ledger_stats.in_doubt_count,
+                "double_effects": ledger_stats.double_effect_count,
+                "ledger_entries": ledger_stats.log_length,
+                "ledger_flushes": ledger_stats.flush_count,
+                "ledger_flush_us": int(ledger_stats.flush_s * 1_000_000),
+            },
+            certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
+            drain=self._drain.state.value,
+            ledger_lost_ms=self._recent_loss_ms(),
+            problems=(*_disk_problems(self._ledger.disk_full), *self._problems.current()),
+        )
+
+    def _recent_loss_ms(self) -> int:
+        """Return when a lost ledger was replaced, or 0 unless that was within `LOSS_REPORTED_S`."""
+        loss = self._loss()
+        return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
+
+    def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
+        """Inspect this node's machine. `sources` are its handler sources."""
+        return inspect_machine(
+            self._settings,
+            nodes=len(self._ledger.members()),
+            certificate_ends=self._ledger.certificate_ends,
+            sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN_STATES],
+            timeout_s=timeout_s,
+            is_running=True,
+        )
+
+    def members(self) -> list[MemberView]:
+        """List the nodes that vote in Raft, and the connected non-voting nodes."""
+        ledger_stats = self._ledger.statistics()
+        voters = ledger_stats.members
+        drained = drained_nodes(self._limits())
+        # The ledger still lists a removed node for a few seconds, so show non-voting nodes only while connected.
+        connected = self._ledger.linked() | {ledger_stats.node}
+        return [
+            MemberView(
+                node=node,
+                is_leader=node == ledger_stats.leader,
+                connected=node in connected,
+                without_vote=node not in voters,
+                drained=node in drained,
+            )
+            for node in self._ledger.nodes()
+            if node in voters or node in connected
+        ]
+
+    def lanes(self, *, with_reasons: bool) -> LanesView:
+        """Describe this node's lanes and the cluster's backlog. `with_reasons` adds recent scheduling decisions."""
+        executor_stats = self._executor.statistics()
+        paused = self._limits().paused_lanes()
+        backlogs = [(lane, self._submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
+        return LanesView(
+            node=self._settings.name,
+            lanes=self._lanes(executor_stats),
+            runners=tuple(_view(RunnerView, runner, form=runner.form.value) for runner in executor_stats.runners),
+            backlog=tuple(
+                BacklogView(
+                    lane=lane,
+                    tasks=backlog.records,
+                    seconds=backlog.seconds,
+                    paused=lane in paused,
+                    work_s=backlog.records * (IDLE_S if lane in (DELAYED, PARKED) else backlog.mean_s),
+                )
+                for lane, backlog in backlogs
+            ),
+            reasons=self._reasons() if with_reasons else (),
+            longest=tuple(_view(RunningView, one, lane=one.lane.value) for one in self._executor.longest(RUNNING_MAX)),
+            backlog_ms=self._submits.cluster_backlog().complete_ms,
+        )
+
+    def labels(self) -> list[LabelView]:
+        """List every node's labels.
+
+        A *label* is the lane that one node has measured for a handler, or for one kind of the handler's tasks. Nodes
+        can disagree, so `LabelView.routes` says whether the cluster actually sends those tasks to the label's lane.
+        """
+        rows = self._labels.rows
+        lane_in_use = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
+        return [
+            _view(
+                LabelView,
+                label,
+                node=key.node,
+                lane=label.lane.value,
+                routes=label.lane is lane_in_use[key.handler, key.kind],
+            )
+            for key, label in sorted(rows.items())
+        ]
+
+    def limits(self) -> LimitsView:
+        return limits_view(self._limits())
+
+    def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
+        """Describe each lane. Its waiting tasks are those in the index plus those queued in the executor."""
+        paused = self._limits().paused_handlers()
+        undeployed = self._submits.cluster_backlog().missing  # handlers that no node has
+        runnable_queues = [
+            (self._lane_for(queue.handler, queue.kind), queue)
+            for queue in self._summary().counts
+            if queue.waiting and queue.handler not in paused and queue.handler not in undeployed
+        ]
+        views = []
+        for lane, in_executor in executor.lanes.items():
+            in_index = [queue for queue_lane, queue in runnable_queues if queue_lane == lane]
+            # Find when the oldest task began to wait. A time of 0 means that no task waits.
+            wait_starts_ms = [queue.since_ms for queue in in_index]
+            if in_executor.waits_since_s:  # monotonic, so convert it to wall-clock time
+                wait_starts_ms.append(int((in_executor.waits_since_s + time.time() - time.monotonic()) * 1000))
+            since_ms = min(filter(None, wait_starts_ms), default=0)
+            waiting = in_executor.queued + sum(queue.waiting for queue in in_index)
+            views.append(_view(LaneView, in_executor, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
+        return tuple(views)
+
+    def _reasons(self) -> tuple[ReasonView, ...]:
+        """Return the executor's recent scheduling decisions, with monotonic times converted to wall-clock time."""
+        offset_s = time.time() - time.monotonic()
+        return tuple(
+            _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))
+            for one in list(self._executor.reasons())[-REASONS_MAX:]
+        )
+
+
+def _disk_problems(disk_full: str) -> list[ProblemView]:
+    if not disk_full:
+        return []
+    return [ProblemView(about="disk", action="write", reason="FULL", sentence=disk_full, is_wrong=True)]
+
+
+def _view(view_class: type[View], source: Any, **overrides: Any) -> View:
+    """Build a `view_class` from the attributes of `source` with the same names, overridden by `overrides`."""
+    copied = {
+        one.name: getattr(source, one.name)
+        for one in fields(view_class)  # type: ignore[arg-type]
+        if one.name not in overrides
+    }
+    return view_class(**copied, **overrides)

@@ -1,1 +1,0 @@
-"""Queries and operator actions on tasks: status, results, history, dead letters and doubts."""

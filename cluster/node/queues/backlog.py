@@ -1,0 +1,82 @@
+"""Counts the cluster's unfinished tasks, so that this node can refuse new ones when the backlog is too large.
+
+No node sees the whole backlog. Each one regularly broadcasts a status (`NodeNews`) with the unfinished tasks in its own
+Kafka partitions. The Raft leader's status also has the number of delayed tasks. `Backlog` adds up these statuses and
+passes the result to `Submits`, which accepts or refuses new tasks.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.load.backlog_counts import BacklogCounter, ClusterBacklog, NodeLoad
+from quorate.cluster.node.members.node_news import NodeNews
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.queues.queue_counts import QueueCounter
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.values.views import QueuesView
+
+
+class Backlog:
+    """This node's latest count of the cluster's backlog.
+
+    The housekeeping thread calls `count`, and any thread may call `queues`.
+
+    Args:
+        submits: Receives each count.
+        others: Knows the other nodes' handlers.
+        local_handlers: This node's handlers.
+        limits: The operators' limits and pauses.
+        lane_for: Returns the current *lane* (cost class, such as `cpu-short`) of the tasks with a given handler and
+            `kind` option.
+        partition_count: Returns the number of partitions of the task topic, or 0 if it is unknown.
+    """
+
+    def __init__(
+        self,
+        submits: Submits,
+        others: OtherNodes,
+        *,
+        local_handlers: Collection[str],
+        limits: LimitsInForce,
+        lane_for: Callable[[str, str], str],
+        partition_count: Callable[[], int],
+    ) -> None:
+        self._submits = submits
+        self._limits = limits
+        self._lane_for = lane_for
+        self._partition_count = partition_count
+        # The last count and its statuses share one attribute, so that another thread always reads a matching pair.
+        self._latest: tuple[ClusterBacklog, Sequence[NodeNews]] = ClusterBacklog(), ()
+        self._counter = BacklogCounter(lane_for, lambda name: name in local_handlers or others.directory().has(name))
+        # The last reported number of delayed tasks, and when it was seen. It is kept during a change of leader.
+        self._delayed, self._delayed_at_ms = 0, 0
+
+    def count(self, statuses: Sequence[NodeNews]) -> None:
+        """Count the backlog from the statuses of all nodes, including this one.
+
+        `statuses` must be ordered newest first: if two of them report the same partition, the first one is used.
+        """
+        now_ms = int(time.time() * 1000)
+        delayed = next((status.delayed for status in statuses if status.delayed is not None), None)
+        if delayed is not None:
+            self._delayed, self._delayed_at_ms = delayed, now_ms
+        backlog = self._counter.count(
+            [NodeLoad(summary=status.index, lanes=status.lanes, run_s=status.run_s) for status in statuses],
+            partitions=self._partition_count(),
+            paused=self._limits.rules().paused,
+            delayed=self._delayed,
+            now_ms=now_ms,
+        )
+        # The count is only as recent as the older of its two parts: the partitions and the delayed tasks.
+        complete_ms = min(backlog.complete_ms, self._delayed_at_ms)
+        self._submits.update_backlog(replace(backlog, complete_ms=complete_ms))
+        self._latest = backlog, statuses
+
+    def queues(self) -> QueuesView:
+        """Return the waiting and running tasks by handler, as of the last `count`."""
+        backlog, statuses = self._latest
+        return QueueCounter(backlog, statuses, self._limits.state(), self._lane_for, int(time.time() * 1000)).view()

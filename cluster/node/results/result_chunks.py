@@ -1,0 +1,88 @@
+"""Reads chunks of the results topic from Kafka, and keeps the latest ones.
+
+A caller that collects the results of a group asks for neighboring keys, so each chunk is read only once.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Iterator, Set
+from typing import NamedTuple
+
+from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
+from quorate.cluster.kafka.queries.span_reader import read_whole_spans, span_consumer
+from quorate.cluster.kafka.writing.partitioner import KEY_BYTES
+from quorate.cluster.node.results.result_index import BoundedCache, Span
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.log import records
+from quorate.cluster.values.log.topics import reading_group
+
+CHUNKS_MAX = 128
+CHUNKS_BYTES_MAX = 32 << 20
+PARALLEL_MAX = 8  # chunks that are read together, each from another partition
+
+_log = logging.getLogger(__name__)
+
+
+class StoredResult(NamedTuple):
+    at_ms: int
+    value: bytes
+
+
+Chunk = dict[int, StoredResult]  # by key
+
+
+class ResultChunks:
+    """Thread-safe. One caller reads from Kafka at a time, which bounds the cost."""
+
+    def __init__(self, kafka: KafkaAccess | str, topic: str) -> None:
+        self._topic = topic
+        self._consumer = SharedConsumer(lambda: span_consumer(kafka, group=reading_group(topic)))
+        self._cache, self._lock = _new_cache(), threading.Lock()
+        self.close, self.close_if_idle = self._consumer.close, self._consumer.close_if_idle
+
+    def read(self, spans: Set[Span], timeout_s: float) -> Iterator[tuple[Span, Chunk]]:
+        """Yield the chunks that could be read in time."""
+        deadline = time.monotonic() + timeout_s
+        with self._lock:
+            cache = self._cache  # if `forget` replaces it meanwhile, this call's chunks must not reach the new one
+            cached = {span: chunk for span in spans if (chunk := cache.get(span)) is not None}
+        missing = sorted(spans - cached.keys(), key=lambda span: span.first)
+        yield from cached.items()
+        while missing and (left_s := deadline - time.monotonic()) > 0:
+            together = {span.partition: span for span in reversed(missing[:PARALLEL_MAX])}
+            missing = [span for span in missing if together.get(span.partition) != span]
+            try:
+                chunks = self._fetch(together, left_s)
+            except Unavailable as error:
+                _log.debug("results_not_fetched why=%s", error)
+                return
+            with self._lock:
+                for span, chunk in chunks.items():
+                    cache.put(span, chunk)
+            yield from chunks.items()
+
+    def forget(self) -> None:
+        """Start afresh, because the topic was replaced."""
+        self._consumer.renew()
+        self._cache = _new_cache()
+
+    def _fetch(self, by_partition: dict[int, Span], timeout_s: float) -> dict[Span, Chunk]:
+        ranges = {number: records.Span(first, stop) for number, first, stop in by_partition.values()}
+        return {
+            by_partition[number]: {
+                int.from_bytes(key, "big"): StoredResult(message.timestamp()[1], message.value() or b"")
+                for message in messages
+                if len(key := message.key() or b"") == KEY_BYTES
+            }
+            for number, messages in read_whole_spans(self._consumer, self._topic, ranges, timeout_s).items()
+        }
+
+
+def _new_cache() -> BoundedCache[Chunk]:
+    return BoundedCache(
+        lambda chunk: sum(len(each.value) for each in chunk.values()), items_max=CHUNKS_MAX, bytes_max=CHUNKS_BYTES_MAX
+    )

@@ -1,0 +1,102 @@
+"""Finds the Kafka records of unfinished tasks by their *keys*, the integers that identify tasks.
+
+Kafka cannot look up a record by key, so the search scans each partition's *span*: the offsets from the committed one to
+the end. It starts with the partitions to which the keys are assigned today. It then scans the other partitions as time
+allows, because partitions may have been added since, and earlier versions of Quorate moved records between partitions.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import closing
+from typing import NamedTuple
+
+from quorate.cluster.kafka.queries.open_records import open_spans
+from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.kafka.writing.partitioner import key_group_size, partition_of
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import decode_logged, is_checkpoint
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import tasks_topic
+
+SEARCH_MAX_S = 3.0
+
+
+class StoredTask(NamedTuple):
+    """A task's decoded record (`envelope`), and the queue that it belongs to."""
+
+    queue: QueueId
+    envelope: Envelope
+
+
+class StoredTasks:
+    """Searches by key. Thread-safe. One search runs at a time, and no Kafka client stays open between searches."""
+
+    def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
+        self._kafka, self._prefix = kafka, prefix
+        self._read_lock = threading.Lock()
+
+    def find(self, wanted: Mapping[int, int], timeout_s: float) -> tuple[dict[int, StoredTask], bool]:
+        """Return the records found by key, and whether the search finished in time. Raises `Unavailable`.
+
+        Args:
+            wanted: Maps each key to the task's number of failed attempts. Every retry is a new record, which stores
+                that number in `Envelope.after`. If the wanted record is not found, an earlier one may be returned.
+            timeout_s: The time limit, which is capped at `SEARCH_MAX_S`.
+        """
+        deadline = time.monotonic() + min(timeout_s, SEARCH_MAX_S)
+        found: dict[int, StoredTask] = {}
+        if not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
+            return found, False
+        try:
+            return found, self._search(wanted, found, deadline)
+        finally:
+            self._read_lock.release()
+
+    def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
+        """Add the records to `found`, and return whether the search finished before the deadline."""
+        missing = {encode_key(key): key for key in wanted}
+        spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
+        partition_counts = Counter(topic for topic, _ in spans)
+        # The partition of each key in each topic.
+        expected = {
+            (topic, partition_of(key, key_group_size(topic), count))
+            for topic, count in partition_counts.items()
+            for key in missing
+        }
+        with closing(span_consumer(self._kafka, group=tasks_topic(self._prefix))) as consumer:
+            for partitions in (spans.keys() & expected, spans.keys() - expected):
+                nonempty = {
+                    partition: spans[partition]
+                    for partition in partitions
+                    if spans[partition].first < spans[partition].stop
+                }
+                for (topic, _), messages, _ in read_spans(consumer, nonempty, silence_s=_left_s(deadline)):
+                    for message in messages:
+                        key = missing.get(message.key() or b"")
+                        if key is not None and (task := _decode(topic, message.value() or b"")) is not None:
+                            found[key] = task
+                            if task.envelope.after >= wanted[key]:
+                                del missing[encode_key(key)]
+                    if not missing or time.monotonic() >= deadline:
+                        return not missing
+        return True
+
+
+def _decode(topic: str, value: bytes) -> StoredTask | None:
+    if is_checkpoint(value):
+        return None
+    try:
+        queue, envelope = decode_logged(topic, value)
+        return StoredTask(queue, decode_envelope(envelope))
+    except RecordError:
+        return None
+
+
+def _left_s(deadline: float) -> float:
+    return max(0.1, deadline - time.monotonic())

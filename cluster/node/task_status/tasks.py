@@ -1,0 +1,238 @@
+"""Answers queries about the states and results of tasks, each of which is identified by its integer key.
+
+No single place knows the state of every task, so `NodeTasks` combines these sources:
+
+1. The *ledger*, the state that Raft replicates, has the outcome of each finished task. The task's result or error is
+   stored in Kafka.
+2. For an unfinished task, the ledger may have a *claim*, which names the node that took the task to run it.
+3. First runs of at-least-once tasks usually have no claim. They are known only from the tasks in flight that each node
+   reports.
+4. A task that is not running may be delayed. Its due time is looked up in the Kafka topics in which such tasks wait.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import cached_property
+
+from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.members.node_news import decode_news
+from quorate.cluster.node.members.session_names import SessionNames
+from quorate.cluster.node.results.result_index import Found
+from quorate.cluster.node.results.result_reader import ResultReader
+from quorate.cluster.node.task_status.claim_status import claimed_status
+from quorate.cluster.node.task_status.task_reports import TaskReports
+from quorate.cluster.node.task_status.waiters import Waiters
+from quorate.cluster.values.formats.owner_record import LedgerLoss
+from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
+from quorate.consensus import Claim, ClaimState, KeyService, Outcome
+from quorate.executor import encode_value
+
+CLOSING_POLL_S = 0.25  # how often a waiting call checks whether the node is stopping
+FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
+RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the ledger
+NONE_RESULT = encode_value(None)  # None is not stored in Kafka
+IN_FLIGHT_MAX = 100_000
+STATUS_EXPIRES_S = 10.0  # another node's report of its running tasks is ignored after this long
+_NOTHING_FOUND = Found()
+MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
+SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
+OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
+# Any other outcome is reported as `TaskState.DEAD`.
+STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
+
+
+class NodeTasks:
+    """Answers queries about tasks anywhere in the cluster.
+
+    Args:
+        name: This node's name.
+        ledger: This node's access to the ledger.
+        flow: Knows the tasks in flight on this node.
+        results: Reads results and errors from Kafka.
+        reports: The progress and output of this node's tasks.
+        delays: Finds delayed tasks.
+        is_closing: Makes `wait` return early when it is set.
+        loss: If the cluster lost its ledger and started a new one, returns what is known about the old one's tasks.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        ledger: KeyService,
+        flow: FlowThread,
+        results: ResultReader,
+        reports: TaskReports,
+        delays: DelayLookup,
+        *,
+        is_closing: threading.Event,
+        loss: Callable[[], LedgerLoss | None],
+    ) -> None:
+        self._name, self._ledger, self._flow = name, ledger, flow
+        self._results, self._reports, self._is_closing = results, reports, is_closing
+        self._delays, self._loss = delays, loss
+        self._waiters = Waiters(ledger.executed)
+        ledger.on_change = self._waiters.ledger_changed
+
+    def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
+        """Return each key's status. Results that are not in memory are read from Kafka together."""
+        deadline = time.monotonic() + timeout_s
+        cache = _RequestCache(self._ledger, self._name)
+        # The outcomes come first. The reader may not have the result of a task that finishes later during this call.
+        outcomes = {key: self._ledger.outcome(key) for key in keys}
+        done = [key for key, outcome in outcomes.items() if outcome is Outcome.DONE]
+        results = self._find_results(done, cache, deadline) if with_result and done else {}
+        statuses = [
+            self._status(key, outcomes[key], results.get(key, _NOTHING_FOUND), cache, timeout_s) for key in keys
+        ]
+        return self._with_delays(statuses, deadline)
+
+    def _with_delays(self, statuses: list[TaskStatus], deadline: float) -> list[TaskStatus]:
+        """Add the due times of waiting and retrying tasks that are found in the delay tiers."""
+        wanted = {one.key for one in statuses if one.state in MAY_BE_DELAYED}
+        if not wanted:
+            return statuses
+        found, is_complete = self._delays.find(wanted, max(0.0, deadline - time.monotonic()))
+        for index, one in enumerate(statuses):
+            if (due := found.get(one.key)) is not None and one.state in MAY_BE_DELAYED:
+                state = TaskState.DELAYED if one.state is TaskState.WAITING else one.state
+                error = due.error or one.error
+                statuses[index] = replace(
+                    one, state=state, due_ms=due.at_ms, when_due=due.when_due, error=error, traceback=due.traceback
+                )
+            elif one.state is TaskState.WAITING and not is_complete:
+                statuses[index] = replace(one, error=SEARCH_INCOMPLETE)
+        return statuses
+
+    def _status(
+        self, key: int, outcome: Outcome | None, result: Found, cache: _RequestCache, timeout_s: float
+    ) -> TaskStatus:
+        if outcome is None:
+            return self._unfinished_status(key, cache)
+        match STATES.get(outcome, TaskState.DEAD):
+            case TaskState.CANCELLED | TaskState.EXPIRED as state:
+                return TaskStatus(key=key, state=state)
+            case TaskState.DONE:
+                return TaskStatus(key=key, state=TaskState.DONE, result=result.value, is_result_gone=result.is_gone)
+            case _:
+                error = self._results.error(key)
+                if error is None and self._wait_for_reader(cache, timeout_s):
+                    error = self._results.error(key)
+                reason, classes = error or ("the reason is no longer stored", ())
+                return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
+
+    def _find_results(self, keys: Sequence[int], cache: _RequestCache, deadline: float) -> dict[int, Found]:
+        """Return the results of succeeded tasks. One that could not be read in time has no value and is not gone."""
+        results = self._results.find(keys)
+        # Either these tasks returned None, or the reader has not reached their results yet.
+        missing = [key for key, found in results.items() if found == _NOTHING_FOUND]
+        if missing and self._wait_for_reader(cache, max(0.1, deadline - time.monotonic())):
+            for key, found in self._results.find(missing).items():
+                results[key] = Found(NONE_RESULT) if found == _NOTHING_FOUND else found
+        if spans := {key: found.spans for key, found in results.items() if found.spans}:
+            # Leave time to answer with the results that were read.
+            results |= self._results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
+        return results
+
+    def _wait_for_reader(self, cache: _RequestCache, timeout_s: float) -> bool:
+        """Wait, once per call, for the result reader to catch up, and return whether it has."""
+        if cache.has_read_results is None:
+            cache.has_read_results = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
+        return cache.has_read_results
+
+    def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+        """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
+        ended, unfinished = self._ledger.tally(keys)
+        cache = _RequestCache(self._ledger, self._name)
+        claims = self._ledger.claims_among(unfinished)
+        in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
+        unclaimed = in_flight.intersection(unfinished) - {claim.key for claim in claims}
+        states = Counter(self._claimed_state(claim, cache) for claim in claims)
+        states[TaskState.RUNNING] += len(unclaimed)
+        not_waiting = states[TaskState.RUNNING] + states[TaskState.RETRYING] + states[TaskState.IN_DOUBT]
+        counts = TaskCounts(
+            done=ended[Outcome.DONE],
+            dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
+            cancelled=ended[Outcome.CANCELLED],
+            expired=ended[Outcome.EXPIRED],
+            in_doubt=states[TaskState.IN_DOUBT],
+            retrying=states[TaskState.RETRYING],
+            running=states[TaskState.RUNNING],
+            waiting=len(unfinished) - not_waiting,
+        )
+        return counts, unfinished
+
+    def _claimed_state(self, claim: Claim, cache: _RequestCache) -> TaskState:
+        """Return the state of a claimed task."""
+        node, is_open = cache.session_names(claim.session)
+        default = TaskStatus(key=claim.key, state=TaskState.WAITING)
+        return claimed_status(default, claim, is_open=is_open, node=node, why="").state
+
+    def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """Wait until the tasks have finished, and return the keys of those that still have not."""
+        deadline = time.monotonic() + timeout_s
+        unfinished = list(keys)
+        self._flow.note_waiter()  # for a while, this node then sends outcomes to the ledger without delay
+        while True:
+            done = self._ledger.executed(unfinished)
+            unfinished = [key for key, is_done in zip(unfinished, done, strict=True) if not is_done]
+            if not unfinished or time.monotonic() >= deadline or self._is_closing.is_set():
+                return unfinished
+            # The last key usually finishes last.
+            self._waiters.wait(unfinished[-1], min(CLOSING_POLL_S, deadline - time.monotonic()))
+
+    def output(self, key: int) -> OutputView | None:
+        text = self._reports.output(key)
+        return None if text is None else OutputView(key=key, node=self._name, text=text)
+
+    def _unfinished_status(self, key: int, cache: _RequestCache) -> TaskStatus:
+        status = self._unclaimed_status(key, cache)
+        claim = self._ledger.claim_of(key)
+        if claim is None:
+            return status
+        node, is_open = cache.session_names(claim.session)
+        why = cache.doubt_reasons.get(key, "") if claim.state is ClaimState.IN_DOUBT else ""
+        return claimed_status(status, claim, is_open=is_open, node=node, why=why)
+
+    def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
+        """Return an unfinished task's status as far as it is known without looking at its claim."""
+        if self._flow.is_running(key):
+            report = self._reports.progress(key)
+            progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=self._name, progress=progress)
+        if key in cache.on_other_nodes:
+            node, progress = cache.on_other_nodes[key]
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
+        if (loss := self._loss()) is not None and loss.had_ended(key):
+            return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
+        is_unknown = key >= self._ledger.high_water()  # the key was never issued
+        return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
+
+
+class _RequestCache:
+    """The lookups that one query makes only once, and on demand."""
+
+    def __init__(self, ledger: KeyService, own_name: str) -> None:
+        self._ledger = ledger
+        self.session_names = SessionNames(ledger, own_name)
+        self.has_read_results: bool | None = None
+
+    @cached_property
+    def doubt_reasons(self) -> dict[int, str]:
+        return {key: doubt.why for key, doubt in self._ledger.in_doubt().items()}
+
+    @cached_property
+    def on_other_nodes(self) -> dict[int, tuple[str, ProgressView | None]]:
+        """The node and progress of each key that another node has recently reported as in flight."""
+        found: dict[int, tuple[str, ProgressView | None]] = {}
+        for age_s, status in self._ledger.peer_status().values():
+            if age_s < STATUS_EXPIRES_S:
+                news = decode_news(status)
+                found |= dict.fromkeys(news.in_flight, (news.name, None))
+                found |= {key: (news.name, progress) for key, progress in news.progress.items()}
+        return found

@@ -1,0 +1,128 @@
+"""What an operator does to the tasks. Each public method with a node is an action of `scenario.Change`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from quorate.cluster.node.cancels.cancel_answer import (
+    LedgerFacts,
+    can_mark_cancelled,
+    decide_answer,
+    unacknowledged_sessions,
+)
+from quorate.cluster.node.cancels.cancels_table import unwanted
+from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
+from quorate.cluster.node.limits.renames import Rename
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import header_of, queue_of
+from quorate.cluster.values.log.topics import DEFAULT_LANE
+from quorate.consensus import Decision, Outcome, operations
+from tests.dispatch.kafka import TOPIC
+from tests.dispatch.scenario import GARBAGE, PLAIN, POISON, PURGED, RENAMED
+
+if TYPE_CHECKING:
+    from tests.dispatch.node import Node
+    from tests.dispatch.world import World
+
+PATIENCE_S = 3.0
+POLL_S = 0.02
+RETRIES_MAX = 2
+
+
+class Operator:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.resolved: set[int] = set()
+        self._retried: set[int] = set()
+
+    def resume(self, _: Node) -> None:
+        self._world.rules = replace(self._world.rules, paused={PURGED})
+
+    def purge(self, _: Node) -> None:
+        self._world.rules = replace(self._world.rules, purged_handlers={PURGED: 2 * self._world.wall_ms})
+
+    def rename(self, _: Node) -> None:
+        self._world.rules = replace(self._world.rules, renames={RENAMED: Rename(RENAMED, PLAIN)})
+
+    def look(self) -> None:
+        """Now and then, resolve the tasks in doubt by their real effects, and retry the dead ones."""
+        world = self._world
+        if world.chance.random() < 0.25:
+            for key in world.ledger.machine.claims.in_doubt():
+                decision = Decision.EXECUTED if world.invariants.has_taken_effect(key) else Decision.RETRY
+                world.trace(f"the operator resolves {key}: {decision.name}")
+                self.resolved.add(key)
+                world.ledger.decide(operations.resolve([key], decision))
+            for key in sorted(self.to_retry(), key=lambda key: world.kafka.dead[key][0]):  # partition by partition
+                self._retry(key)
+
+    def to_retry(self) -> list[int]:
+        world, outcome = self._world, self._world.ledger.machine.executed.outcome
+        return [
+            key
+            for key in (world.kafka.dead if world.scenario.retries_dead else ())
+            if key not in self._retried and (submit := world.submits[key]).handler not in (GARBAGE, POISON)
+            if len(submit.retry_of) < RETRIES_MAX and outcome(key) in (Outcome.DEAD, Outcome.ABANDONED)
+        ]
+
+    def _retry(self, key: int) -> None:
+        world, dead = self._world, decode_dead(self._world.kafka.dead[key][1])
+        assert isinstance(dead, DeadRecord)
+        old, new_key = world.submits[key], len(world.submits) + 1
+        world.invariants.retries(key, waiting=self.to_retry())
+        world.trace(f"the operator retries {key} as {new_key}")
+        self._retried.add(key)
+        envelope = retry_of_dead(decode_envelope(dead.value), key, world.wall_ms)
+        failures = max(0, old.failures - world.invariants.own_failures[key])
+        submit = world.submits[new_key] = old._replace(
+            at_s=world.now, failures=failures, expires_s=0.0, last_step="confirm", retry_of=(key, *old.retry_of)
+        )
+        value = header_of(queue_of(envelope, old.priority, DEFAULT_LANE)) + encode_envelope(envelope)
+        store = partial(world.kafka.store, TOPIC, encode_key(new_key), value)
+        world.after(0.0, partial(world.submit_in_order, new_key, submit, store) if submit.order else store)
+
+    def cancel(self, _: Node, *, is_forced: bool = False) -> None:
+        """Cancel some tasks, with a preference for running ones."""
+        world = self._world
+        others = [key for key, submit in world.submits.items() if submit.handler != GARBAGE and not submit.order]
+        running = sorted(run.key for run in world.invariants.runs)
+        if keys := sorted({*running[:2], *world.chance.sample(others, min(3, len(others)))}):
+            world.trace(f"the operator cancels {keys}")
+            world.invariants.cancelled.update(keys)
+            [number] = world.ledger.append(unwanted(keys, is_forced=is_forced))
+            self._await_acknowledgments(keys, number, world.now + PATIENCE_S)
+
+    def kill(self, node: Node) -> None:
+        self.cancel(node, is_forced=True)
+
+    def _await_acknowledgments(self, keys: list[int], number: int, until_s: float) -> None:
+        """Take the remaining steps of `Cancels.cancel`, which cannot run here because it blocks."""
+        world, state = self._world, self._world.ledger.cancels.state
+        silent = unacknowledged_sessions(state, number, list(world.ledger.renewed_s))
+        if silent and world.now < until_s:
+            world.after(POLL_S, partial(self._await_acknowledgments, keys, number, until_s))
+            return
+        safe = [
+            key for key in keys if not silent and can_mark_cancelled(self._facts(key), state.started, self._session)
+        ]
+
+        def mark() -> None:
+            if safe:
+                world.ledger.decide(operations.cancel(safe))
+            for facts in map(self._facts, keys):
+                answer = decide_answer(facts, state.started, self._session, silent_nodes=[*map(str, silent)], attempt=0)
+                world.invariants.answered(answer, is_marked_by_caller=facts.key in safe, heard=heard)
+
+        heard = set(world.ledger.renewed_s)
+        world.after(world.ledger_delay_s(), mark)
+
+    def _facts(self, key: int) -> LedgerFacts:
+        machine = self._world.ledger.machine
+        outcome, claim = machine.executed.outcome(key), machine.claims.get(key)
+        return LedgerFacts(key=key, outcome=outcome, claim=claim, high_water=machine.blocks.next_key)
+
+    def _session(self, session: int) -> tuple[str, bool]:
+        return str(session), session in self._world.ledger.renewed_s

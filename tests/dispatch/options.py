@@ -1,0 +1,264 @@
+"""The generator that combines features: each seed switches on a random subset of options, actions and faults.
+
+`test_seeds.py` fails if a handler option or a task option is in none of the tables below.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Collection
+from dataclasses import replace
+from typing import Any
+
+from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
+from quorate.executor.handlers.guarantee import CheckTerms
+from tests.dispatch.scenario import (
+    CLUSTER_FAULTS,
+    FAULTS,
+    GARBAGE,
+    LIMITED,
+    ONCE,
+    PLAIN,
+    POISON,
+    RENAMED,
+    SPECIAL,
+    Change,
+    Scenario,
+    Submit,
+    Trap,
+    draw,
+)
+from tests.dispatch.sites import SITES
+
+Draw = Callable[[random.Random], Any]
+
+
+def _one_of(*values: Any) -> Draw:
+    return lambda chance: chance.choice(values)
+
+
+HANDLER_OPTIONS: dict[str, Draw] = {
+    "lane": _one_of(None, *Lane),
+    "guarantee": _one_of(Guarantee.AT_MOST_ONCE, Guarantee.EXACTLY_ONCE),
+    "timeout_s": _one_of(2.0),
+    "is_async": _one_of(True),
+    "isolate": _one_of(True),
+    "threads": _one_of(True),
+    "max_running": _one_of(1, 3),
+    "max_rate": _one_of(20.0, 200.0),
+    "recycle_after": _one_of(1, 10),
+    "retry": _one_of(None, Retry(max_attempts=2), Retry(on={"TaskDied": Retry(max_attempts=9)})),
+    "check": _one_of(CheckTerms(settle_s=0.2), CheckTerms(when=CheckWhen.ALWAYS, is_fencing=True)),
+    "finishes_when_cancelled": _one_of(True),
+    "batch": lambda chance: Batch(size=chance.choice((4, 16)), wait_s=chance.choice((0.0, 0.05, 0.5))),
+    "has_own_workers": _one_of(True),
+}
+TASK_OPTIONS: dict[str, Draw] = {
+    "priority": _one_of("high", "low"),
+    "kind": _one_of("x", "y"),
+    "guarantee": _one_of("at-most-once"),
+    "delay_s": _one_of(0.3, 1.0),
+    "when_due": _one_of("requeue"),
+    "expires_s": _one_of(0.1, 2.0),
+    "order": _one_of(1, 2, 3),
+    "has_result": _one_of(True),
+    "fails_by": _one_of("crash", "hang", "raise late"),
+    "is_stubborn": _one_of(True),
+    "unknown": _one_of(0.4, 1.0),
+}
+ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage")
+# The task options that `Submit` has under another name, or that `scenario.draw` already varies.
+ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "tenant": "tenant", "unique": "records"}
+NOT_SIMULATED = {
+    **dict.fromkeys(("name", "version", "module"), "it only describes the handler"),
+    "parameters": "tests/integration/dispatch covers nodes whose versions of a handler differ",
+    "source": "`Scenario.remote` makes workers remote, and tests/contracts covers the other kinds",
+    "unique_for_s": "it acts before a task is stored",
+}
+
+
+def combined(seed: int) -> Scenario:
+    """Return `scenario.draw(seed)` with further options, actions and faults."""
+    chance, base = random.Random(f"combined {seed}"), draw(seed)
+    handlers = {name: _handler_options(chance, name) for name in (PLAIN, ONCE, SPECIAL, LIMITED)}
+    chosen = [name for name in TASK_OPTIONS if chance.random() < 0.4]
+    submits = [_with_options(chance, submit, chosen, handlers) for submit in base.submits[: chance.choice((15, 60))]]
+    actions = [action for action in ACTIONS for _ in range(chance.choice((0, 0, 1, 3)))]
+    changes = [Change(chance.uniform(0, 3), action, chance.randrange(base.nodes)) for action in actions]
+    return replace(
+        base,
+        submits=submits,
+        changes=[*base.changes, *changes],
+        handlers=handlers,
+        remote=[f"n{number}" for number in range(base.nodes) if chance.random() < 0.25],
+        retries_dead=chance.random() < 0.5,
+    )
+
+
+def harsh(seed: int) -> Scenario:
+    """Return a few long tasks with further options, under faults that overlap and outlast leases."""
+    chance, base = random.Random(f"harsh {seed}"), combined(seed)
+    submits = [
+        Submit(
+            handler := chance.choice((PLAIN, ONCE)),
+            at_s=chance.uniform(0, 3),
+            run_s=chance.choice((0.01, 1.0, 8.0)) * chance.random(),
+            failures=chance.choice((0, 0, 1, 2)),
+            records=chance.choice((1, 1, 2)),
+            guarantee=chance.choice(("", "at-most-once")) * (handler == PLAIN),
+        )
+        for _ in range(chance.choice((1, 3, 6)))
+    ]
+    handlers = {name: _handler_options(chance, name, without=("guarantee", "timeout_s")) for name in (PLAIN, ONCE)}
+    chosen = [name for name in TASK_OPTIONS if chance.random() < 0.4]
+    actions = chance.choices((*FAULTS, *FAULTS, *CLUSTER_FAULTS, *ACTIONS, "drain", "restart"), k=chance.randint(1, 6))
+    return replace(
+        base,
+        submits=[_with_options(chance, one, chosen, handlers)._replace(run_s=one.run_s) for one in submits],
+        changes=[Change(chance.uniform(0, 7), action, chance.randrange(2)) for action in actions],
+        handlers=handlers,
+        nodes=2,
+        non_voters=0,
+        lag_s=chance.choice((0.02, 0.5)),
+        loss=chance.choice((0.0, 0.2)),
+    )
+
+
+def ambushed(seed: int) -> Scenario:
+    """Return a harsh scenario whose faults hit between two steps of a task."""
+    chance, base = random.Random(f"ambushed {seed}"), harsh(seed)
+    actions = *FAULTS, *FAULTS, "pause", *CLUSTER_FAULTS, "crash_worker", "kill", "drain", "restart"
+    traps = [Trap(chance.choice(list(SITES)), chance.choice(actions)) for _ in range(3)]
+    return replace(base, traps=traps, changes=base.changes[:1])
+
+
+def recovering(seed: int) -> Scenario:
+    """Return a harsh scenario, after which the cluster must regain its normal rate."""
+    return replace(harsh(seed), checks_recovery=True)
+
+
+def bystander(seed: int) -> Scenario:
+    """Return a handler with random options and a backlog that is in trouble, beside short tasks that must not wait."""
+    chance = random.Random(f"bystander {seed}")
+    handlers = {PLAIN: _handler_options(chance, PLAIN, without=("timeout_s",)), ONCE: {"lane": Lane.CPU_SHORT}}
+    chosen = [name for name in TASK_OPTIONS if chance.random() < 0.4 and name not in ("priority", "delay_s")]
+    task = Submit(PLAIN, 0.5, run_s=0.1, size=chance.choice((10, 100_000)))
+    backlog = [task._replace(failures=chance.choice((0, 0, 0, 2))) for _ in range(24)]
+    return Scenario(
+        seed=seed,
+        submits=[
+            *(_with_options(chance, each, chosen, handlers) for each in backlog),
+            *(Submit(ONCE, 0.4 * number, prompt_s=0.6) for number in range(1, 7)),
+        ],
+        changes=[Change(chance.uniform(0, 1.5), action) for action in ("outage", "limit") if chance.random() < 0.5],
+        handlers=handlers,
+        nodes=chance.choice((1, 2)),
+        slots=chance.choice((1, 3)),
+        returns=0.0,
+    )
+
+
+def outlasting(seed: int) -> Scenario:
+    """Return claimed tasks that are running or queued while their nodes are away for longer than their sessions."""
+    chance = random.Random(f"outlasting {seed}")
+    submits = [
+        Submit(
+            chance.choice((ONCE, ONCE, PLAIN)),
+            at_s=chance.uniform(0.3, 0.6),
+            run_s=chance.choice((0.01, 0.5, 5.0, 14.0)) * chance.uniform(0.5, 1.0),
+            failures=chance.choice((0, 0, 1)),
+            records=chance.choice((1, 2)),
+            guarantee=chance.choice(("", "at-most-once")),
+        )
+        for _ in range(chance.choice((2, 4)))
+    ]
+    faults = [Change(chance.uniform(0.6, 2.0), chance.choice(FAULTS), chance.randrange(2))]
+    faults += [Change(chance.uniform(6, 10), chance.choice(FAULTS), chance.randrange(2)) for _ in range(seed % 3)]
+    return Scenario(
+        seed=seed,
+        submits=[one._replace(guarantee="") if one.handler == ONCE else one for one in submits],
+        changes=faults,
+        nodes=2,
+        partitions=1,
+        slots=chance.choice((1, 4)),
+        lag_s=chance.choice((0.02, 0.5)),
+        absences_s=(8.0, 12.0),
+        remote=chance.choice(((), ("n0", "n1"))),
+        handlers={name: {"lane": chance.choice((Lane.CPU_LONG, Lane.CPU_SHORT))} for name in (PLAIN, ONCE)},
+    )
+
+
+def retrying(seed: int) -> Scenario:
+    """Return a harsh scenario whose tasks fail repeatedly, often after their effect, and are retried when dead."""
+    chance, base = random.Random(f"retrying {seed}"), harsh(seed)
+    submits = [
+        Submit(
+            chance.choice((ONCE, ONCE, PLAIN)),
+            run_s=0.1,
+            failures=chance.choice((1, 2, 3)),
+            fails_by=chance.choice(("raise", "raise late")),
+            order=chance.choice((0, 1)),
+        )
+        for _ in range(6)
+    ]
+    retry = chance.choice((None, None, Retry(max_attempts=2)))
+    handlers = {
+        PLAIN: {"retry": retry},
+        ONCE: {"retry": retry, "check": CheckTerms(settle_s=chance.choice((0.1, 1.0)))},
+    }
+    return replace(base, submits=submits, handlers=handlers, retries_dead=True)
+
+
+def cancelling(seed: int) -> Scenario:
+    """Return a harsh scenario with many cancellations, of tasks that mostly run without a claim."""
+    chance, base = random.Random(f"cancelling {seed}"), harsh(seed)
+    plain = [Submit(PLAIN, chance.uniform(0, 2), run_s=3 * chance.random(), is_stubborn=True) for _ in range(3)]
+    plain += [Submit(PLAIN, chance.uniform(0, 2), run_s=3 * chance.random()) for _ in range(3)]
+    changes = [Change(chance.uniform(0, 3), chance.choice(("cancel", "kill"))) for _ in range(3)]
+    handlers = {**base.handlers, PLAIN: {}}
+    submits = [*plain, *(one for one in base.submits if one.handler == ONCE)]
+    return replace(base, submits=submits, changes=[*base.changes[: seed % 3], *changes], handlers=handlers)
+
+
+def poisoned(seed: int) -> Scenario:
+    """Return a task that kills its node whenever it runs, at once or after a while, beside harmless ones."""
+    chance = random.Random(f"poisoned {seed}")
+    harmless_s = chance.choice((0.3, 0.3, 12.0))
+    submits = [Submit(chance.choice((PLAIN, ONCE)), chance.random(), run_s=harmless_s) for _ in range(5)]
+    submits.insert(chance.randrange(6), Submit(POISON, chance.random(), run_s=chance.choice((0.01, 0.2, 3.0))))
+    return Scenario(seed=seed, submits=submits, nodes=chance.choice((1, 2)), partitions=1, slots=6, returns=0.0)
+
+
+def any_scenario(seed: int) -> Scenario:
+    """Return the scenario that the simulation plays for a seed."""
+    shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
+    shapes += recovering, ambushed, bystander
+    return shapes[seed % len(shapes)](seed)
+
+
+def _handler_options(chance: random.Random, handler: str, without: Collection[str] = ()) -> dict[str, Any]:
+    options = {
+        name: pick(chance) for name, pick in HANDLER_OPTIONS.items() if chance.random() < 0.3 and name not in without
+    }
+    if options.keys() & {"batch", "isolate"}:
+        options.pop("threads", None)
+    if "has_own_workers" in options:
+        options.setdefault("max_running", 2)
+    if handler == ONCE:
+        options.pop("guarantee", None)
+    elif options.get("guarantee") is Guarantee.EXACTLY_ONCE:
+        options.setdefault("check", CheckTerms())
+    elif options.get("guarantee") is Guarantee.AT_MOST_ONCE:
+        options.pop("check", None)
+    return options
+
+
+def _with_options(chance: random.Random, submit: Submit, names: list[str], handlers: dict[str, Any]) -> Submit:
+    if submit.handler in (GARBAGE, RENAMED):
+        return submit
+    options = {name: TASK_OPTIONS[name](chance) for name in names if chance.random() < 0.4}
+    if submit.handler == ONCE or "guarantee" in handlers.get(submit.handler, ()):
+        options.pop("guarantee", None)
+    if "order" in options:  # a node refuses an order key together with a delay
+        options.pop("delay_s", None)
+    return submit._replace(run_s=min(submit.run_s, 0.3), **options)

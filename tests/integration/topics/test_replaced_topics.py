@@ -1,0 +1,245 @@
+"""An administrator deletes topics and creates them again, while nodes or their parts keep running."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+
+from quorate import ResultGone, TaskDead
+from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.queries.open_records import open_spans
+from quorate.cluster.kafka.queries.span_reader import record_keys
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
+from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
+from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.node.delays.tier_consumer import TierConsumer
+from quorate.cluster.node.monitoring.health import health
+from quorate.cluster.node.results.result_reader import DELETED_FLOOR_KEY
+from quorate.cluster.node.topics.lost_orders import FILE_NAME
+from quorate.cluster.values.formats.commit_stamp import stamped_metadata
+from quorate.cluster.values.log.log_events import Opened, Progress
+from quorate.cluster.values.log.topics import (
+    all_topics,
+    delay_group,
+    delay_topic,
+    delay_topics,
+    owner_topic,
+    partitions_of,
+    results_topic,
+    tasks_topic,
+)
+from quorate.cluster.values.task import TaskState
+from quorate.cluster.values.views import DeadFilter, TaskFilter
+from tests.integration.dispatch.scanned_log import ScannedLog, commit, committed, store
+from tests.integration.dispatch.spread_submits import submit_spread
+from tests.integration.topics.test_topics import settings_of
+from tests.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+HANDLERS = ("tests.integration.guarantees.result_handlers", "tests.integration.guarantees.retried_handlers")
+WITHIN_S = 60.0
+
+
+def existing(kafka: str) -> set[str]:
+    return set(AdminClient({"bootstrap.servers": kafka}).list_topics(timeout=WITHIN_S).topics)
+
+
+def delete(kafka: str, topics: Sequence[str]) -> None:
+    admin = AdminClient({"bootstrap.servers": kafka})
+    for answer in admin.delete_topics(list(topics)).values():
+        answer.result(WITHIN_S)
+    until(lambda: existing(kafka).isdisjoint(topics), "the topics are deleted")
+
+
+def create(kafka: str, topics: Sequence[str], partitions_max: int = 6) -> None:
+    """Create topics with the broker's default settings."""
+    admin = AdminClient({"bootstrap.servers": kafka})
+    new = [NewTopic(topic, min(partitions_max, partitions_of(topic, 1)), 1) for topic in topics]
+    for answer in admin.create_topics(new).values():
+        answer.result(WITHIN_S)
+    until(lambda: existing(kafka).issuperset(topics), "the topics exist")
+
+
+@contextmanager
+def watching(kafka: str, topic: str) -> Iterator[TopicWatch]:
+    watch = TopicWatch(kafka, [topic])
+    watch.start()
+    try:
+        until(lambda: watch.identities, "the topic ID is known")
+        yield watch
+    finally:
+        watch.stop()
+
+
+def test_a_late_commit_for_the_deleted_task_topic_is_ignored_although_the_new_one_is_longer(
+    kafka: str, topic_prefix: str
+) -> None:
+    topic = tasks_topic(topic_prefix)
+    ensure_topics(kafka, [topic])
+    store(kafka, topic, range(1, 11))
+    with watching(kafka, topic) as watch, ScannedLog(kafka, topic_prefix, watch=watch) as log:
+        opened = log.open()
+        log.await_keys(10)
+        log.hand_over(Progress(opened.partition, 10, None))
+    late = committed(kafka, topic)
+    delete(kafka, [topic])
+    create(kafka, [topic])
+    store(kafka, topic, range(101, 131))
+    commit(kafka, topic, late)
+
+    with watching(kafka, topic) as watch, ScannedLog(kafka, topic_prefix, watch=watch) as log:
+        assert log.open().start == 0
+        assert log.await_keys(30) == list(range(101, 131))
+
+
+def test_a_commit_without_a_stamp_is_ignored_if_it_lies_beyond_the_end(kafka: str, topic_prefix: str) -> None:
+    topic = tasks_topic(topic_prefix)
+    ensure_topics(kafka, [topic])
+    store(kafka, topic, range(1, 41))
+    commit(kafka, topic, TopicPartition(topic, 0, 5000, "", 0))
+    assert open_spans(kafka, topic_prefix, WITHIN_S)[topic, 0] == (0, 40)
+    with ScannedLog(kafka, topic_prefix) as log:
+        assert log.open().start == 0
+
+
+def test_an_owner_reads_the_new_topic_from_its_start_and_deletes_nothing_by_old_offsets(
+    kafka: str, topic_prefix: str
+) -> None:
+    topic = tasks_topic(topic_prefix)
+    ensure_topics(kafka, [topic])
+    store(kafka, topic, range(1, 11))
+    with watching(kafka, topic) as watch, ScannedLog(kafka, topic_prefix, watch=watch, kept_s=0.01) as log:
+        opened = log.open()
+        log.await_keys(10)
+        log.is_full = True  # so that the scan cannot notice anything
+        delete(kafka, [topic])
+        create(kafka, [topic])
+        store(kafka, topic, range(101, 131))
+        log.scanner.save(Progress(opened.partition, 10, None))
+        log.is_full = False
+        until(lambda: log.keys(log.of(Opened)[-1]) == list(range(101, 131)), "the new topic is read")
+
+
+def test_a_late_commit_for_a_deleted_delay_topic_is_ignored(kafka: str, topic_prefix: str) -> None:
+    topic = delay_topic(topic_prefix, None)
+    ensure_topics(kafka, [topic])
+    with watching(kafka, topic) as watch:
+        follower = TopicFollower(watch, [topic])
+        delete(kafka, [topic])
+        create(kafka, [topic])
+        store(kafka, topic, range(1, 11))
+        commit(kafka, delay_group(topic_prefix), TopicPartition(topic, 0, 10, stamped_metadata(follower.stamp(topic))))
+        assert not follower.verify(WITHIN_S)
+
+        with closing(TierConsumer(kafka, topic_prefix, "test", watch)) as consumer:
+            consumer.assign([(topic, 0)])
+            first = until(lambda: [one] if (one := consumer.poll(0.1)) is not None else None, "a record arrives")[0]
+            assert consumer.records(first)[0].offset() == 0
+
+
+def run_every_kind_of_task(client: Client, folder: Path, count: int) -> None:
+    numbers = [(number,) for number in range(count)]
+    immediate = submit_spread(client, "doubled", numbers)
+    delayed = client.submit_many("doubled", numbers, delay_s=0.5)
+    retried, dead = client.submit("fails_twice", str(folder)), client.submit("fails_once_for_all", str(folder))
+    nothing, ordered = client.submit("nothing"), client.options(order_key="account").submit("doubled", 4)
+    waiting = client.submit("nothing", delay_s=3600)
+    for group in (immediate, delayed):
+        assert [task.result(WITHIN_S) for task in group] == [2 * number for number in range(count)]
+    assert (retried.result(WITHIN_S), nothing.result(WITHIN_S), ordered.result(WITHIN_S)) == (3, None, 8)
+    with pytest.raises(TaskDead, match="ConnectionError"):
+        dead.result(WITHIN_S)
+    assert [one.key for page in client.dead(DeadFilter()) for one in page.tasks] == [dead.key]
+    until(lambda: waiting.status().state is TaskState.DELAYED, "the delayed task is found")
+    until(lambda: any(page.runs for page in client.history(TaskFilter(keys=(dead.key,)))), "there is a history")
+
+
+def block_the_order(client: Client, folder: Path, kafka: str, prefix: str) -> None:
+    head = client.options(order_key="account").submit("later", str(folder))
+    until(lambda: head.key in record_keys(kafka, list(delay_topics(prefix)), WITHIN_S), "its retry is stored")
+
+
+def test_tasks_run_after_all_topics_were_replaced_under_running_nodes(kafka_parts: None, tmp_path: Path) -> None:
+    broker = DevBroker(tmp_path / "broker", properties={"auto.create.topics.enable": "true", "num.partitions": "1"})
+    topics, kafka = [*all_topics("quorate"), owner_topic("quorate")], broker.bootstrap
+    cluster = LocalCluster(tmp_path / "cluster", 2, HANDLERS, kafka=kafka)
+    try:
+        # Given topics whose leader epochs are higher than those of new topics
+        broker.start()
+        ensure_topics(kafka, topics)
+        broker.restart()
+        nodes = cluster.up()["nodes"]
+        with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
+            run_every_kind_of_task(client, tmp_path, 30)
+            old_result = client.submit("doubled", 1)
+            assert old_result.result(WITHIN_S) == 2
+            block_the_order(client, tmp_path, kafka, "quorate")
+            lost = client.submit("nothing", delay_s=3600, unique="once", unique_for_s=0)
+
+            # When they are replaced faster than the nodes can notice, then
+            for node in nodes:
+                os.kill(node["pid"], signal.SIGSTOP)
+            delete(kafka, topics)
+            create(kafka, topics, partitions_max=4)
+            for node in nodes:
+                os.kill(node["pid"], signal.SIGCONT)
+            run_every_kind_of_task(client, tmp_path, 100)
+            until(lambda: settings_of(kafka, tasks_topic("quorate"))["retention.ms"] == "-1", "retention is off")
+            until(TopicOwner(kafka, "quorate").read, "the owner is recorded again")
+            client.cancel([lost.key])
+            assert client.submit("doubled", 5, unique="once").result(WITHIN_S) == 10
+
+            # And a node that starts later does not mistake a deleted result for None
+            until(lambda: has_floor(kafka), "the floor is published")
+            cluster.restart_node(nodes[0]["name"], timeout_s=WITHIN_S)
+            cluster.up()  # waits until the node is ready
+            with Client(nodes[0]["api"], timeout_s=WITHIN_S) as restarted, pytest.raises(ResultGone):
+                restarted.result(old_result.key, WITHIN_S)
+
+            # When they stay deleted, then the nodes say so, and their writes do not bring them back
+            delete(kafka, topics)
+            with Client(nodes[0]["api"], timeout_s=2) as impatient, pytest.raises(Exception, match="Kafka"):
+                impatient.submit("nothing")
+            until(lambda: "Kafka: cannot find" in "".join(health(client.nodes()).sentences), "status names the topics")
+            assert existing(kafka).isdisjoint(topics)
+            create(kafka, topics)
+            run_every_kind_of_task(client, tmp_path, 10)
+            until(lambda: health(client.nodes()).is_well, "the cluster is healthy")
+    finally:
+        cluster.down()
+        broker.stop()
+
+
+def test_an_order_key_continues_after_the_topics_were_replaced_while_the_node_was_stopped(
+    kafka: str, topic_prefix: str, tmp_path: Path
+) -> None:
+    cluster = LocalCluster(tmp_path, 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
+    try:
+        [node] = cluster.up()["nodes"]
+        with Client(node["api"], timeout_s=WITHIN_S) as client:
+            block_the_order(client, tmp_path, kafka, topic_prefix)
+            until(lambda: list(tmp_path.rglob(FILE_NAME)), "the topic IDs are stored")
+            cluster.kill(node["name"])
+            delete(kafka, all_topics(topic_prefix))
+            cluster.restart_node(node["name"], timeout_s=WITHIN_S)
+            cluster.up()  # waits until the node is ready
+            assert client.options(order_key="account").submit("doubled", 2).result(WITHIN_S) == 4
+    finally:
+        cluster.down()
+
+
+def has_floor(kafka: str) -> bool:
+    with TopicSlice(kafka, results_topic("quorate"), timeout_s=WITHIN_S) as topic:
+        return any(record.key == DELETED_FLOOR_KEY for record in topic.records(""))

@@ -1,0 +1,20 @@
+"""Downloads Kafka and, with `--slow`, builds the workers in Go and Java.
+
+On a fresh machine this takes minutes of CPU time, which must not count against the timeouts of the first tests. The
+tests report a missing tool themselves.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+
+import pytest
+
+from quorate.cluster.local.kafka_jars import BrokerError, kafka_jars
+from tests.contracts.runners.remote import go_worker, java_worker
+
+if __name__ == "__main__":
+    for step in (kafka_jars, go_worker, java_worker) if "--slow" in sys.argv else (kafka_jars,):
+        with contextlib.suppress(BrokerError, pytest.skip.Exception):
+            step()
