@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
@@ -37,8 +36,7 @@ def fill_the_disk_of_a_node(kafka: str, prefix: str, folder: Path) -> None:
     cluster = LocalCluster(folder, 1, ("tests.integration.guarantees.result_handlers",), kafka=kafka, prefix=prefix)
     try:
         [node] = cluster.up()["nodes"]
-        with (disk / "filler").open("wb") as filler:
-            os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk).free)
+        fill(disk / "filler")
         with Client(node["api"], timeout_s=5) as client:
             with pytest.raises(Unavailable, match="the disk is full"):
                 submit_until_refused(client)
@@ -47,6 +45,13 @@ def fill_the_disk_of_a_node(kafka: str, prefix: str, folder: Path) -> None:
             until(lambda: health(client.nodes()).is_well, "the node has recovered", WITHIN_S)
     finally:
         cluster.down()
+
+
+def fill(path: Path) -> None:
+    """Write until the disk refuses. The free space is not known in advance, because the node writes too."""
+    with open("/dev/zero", "rb") as zeros, path.open("wb", buffering=0) as filler:
+        with pytest.raises(OSError, match="No space left"):
+            shutil.copyfileobj(zeros, filler)
 
 
 def submit_until_refused(client: Client) -> None:
