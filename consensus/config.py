@@ -24,7 +24,7 @@ class LedgerConfig:
             `election_min_s`, so that two leaders overlap for no longer than it takes to elect the second.
         lease_s: The leader closes a session that has not been renewed for this long plus `lease_margin_s`.
         outwaits_previous_session: After its start, this node lets its previous session expire instead of closing it.
-        snapshot_every_s, snapshot_entries: A snapshot starts when either limit is reached.
+        snapshot_every_s, snapshot_entries: A snapshot starts when either limit is reached, or after many large entries.
         kept_entries: The number of entries before a snapshot that stay in memory, so that a slightly lagging follower
             needs no snapshot.
         snapshot_chunk_bytes: The size of one message of a snapshot transfer, at most half of the largest frame.

@@ -15,6 +15,7 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from quorate.consensus import arguments, operations
+from quorate.consensus.errors import ConsensusError
 from quorate.consensus.ledger.claim import Decision
 from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger_calls import LedgerCalls, aresult, result
@@ -263,6 +264,18 @@ class KeyCalls:
     async def abind(self, value: str, key: int, until_ms: int, *, timeout_s: float = TIMEOUT_S) -> BindAnswer:
         """Bind a unique value to a key from asyncio code. See `KeyService.bind`."""
         return await aresult(self.bind_future(value, key, until_ms, timeout_s=timeout_s), timeout_s)
+
+    def bind_many(
+        self, bindings: Sequence[tuple[str, int, int]], *, timeout_s: float = TIMEOUT_S
+    ) -> list[BindAnswer | ConsensusError]:
+        """Call `bind` for each `(value, key, until_ms)` concurrently, and return each answer or error."""
+        return self._calls.ask_each([operations.bind(*each) for each in bindings], timeout_s)
+
+    def confirm_many(
+        self, bindings: Sequence[tuple[str, int]], *, timeout_s: float = TIMEOUT_S
+    ) -> list[bool | ConsensusError]:
+        """Call `confirm` for each `(value, key)` concurrently, and return each answer or error."""
+        return self._calls.ask_each([operations.confirm(*each) for each in bindings], timeout_s)
 
     def confirm_future(self, value: str, key: int, *, timeout_s: float = TIMEOUT_S) -> Future[bool]:
         """Confirm a binding without blocking, and return a future. See `KeyService.confirm`."""

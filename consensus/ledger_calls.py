@@ -18,6 +18,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from functools import partial
 from typing import Any, TypeVar
 
 from quorate.consensus import arguments
@@ -70,6 +71,26 @@ class LedgerCalls:
         if len(operations) == 1:
             return self.ask(operations[0], timeout_s)
         return result(self.start_all(operations, timeout_s), timeout_s)
+
+    def ask_each(self, operations: Sequence[Operation[Answer]], timeout_s: float) -> list[Answer | ConsensusError]:
+        """Send independent operations, wait for all with a single wakeup, and return each one's answer or error."""
+        timeout_s, all_ended = arguments.timeout(timeout_s), threading.Event()
+        ended: dict[int, Any] = {}
+
+        def end(index: int, raw: Any, error: ConsensusError | None) -> None:
+            ended[index] = raw if error is None else error
+            if len(ended) == len(operations):
+                all_ended.set()
+
+        for index, operation in enumerate(operations):
+            self._send(self._call(operation, partial(end, index), timeout_s), None)
+        if operations:
+            all_ended.wait(timeout_s + STALLED_AFTER_S)
+        stalled = OutcomeUnknown(STALLED)
+        return [
+            raw if isinstance(raw := ended.get(index, stalled), ConsensusError) else operation.read(raw)
+            for index, operation in enumerate(operations)
+        ]
 
     def start(self, operation: Operation[Answer], timeout_s: float, call_id: str | None = None) -> Future[Answer]:
         """Send an operation and return a future. Pass `call_id` to repeat a call whose outcome is unknown."""

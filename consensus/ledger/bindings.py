@@ -24,7 +24,7 @@ import msgpack
 from quorate.consensus.ledger.blocks import FIRST_KEY, Blocks
 from quorate.consensus.ledger.commands import CommandRefused, Opcode
 from quorate.consensus.ledger.executed import Executed
-from quorate.consensus.ledger.packed.packed_map import SHARDS, PackedMap
+from quorate.consensus.ledger.packed.packed_map import SHARDS, PackedMap, shard_of
 from quorate.consensus.ledger.table import Context
 
 VALUE_CHARACTERS_MAX = 1024
@@ -50,6 +50,7 @@ class Bindings:
         self._blocks, self._executed = blocks, executed
         self._values: PackedMap[str] = PackedMap()
         self._sweep_shard = 0
+        self._earliest_ms: dict[int, int] = {}  # by shard, where known: no binding expires before this time
 
     def __len__(self) -> int:
         return len(self._values)
@@ -65,13 +66,13 @@ class Bindings:
 
     def apply(self, command: list[Any], context: Context) -> Any:
         match command:
-            case [Opcode.BIND, str(value), int(key), int(until_ms)] if len(value) <= VALUE_CHARACTERS_MAX:
+            case [Opcode.BIND, str() as value, int() as key, int() as until_ms] if len(value) <= VALUE_CHARACTERS_MAX:
                 if not FIRST_KEY <= key < self._blocks.next_key:
                     raise CommandRefused(f"key {key} was never handed out")
                 if not 0 <= until_ms < TIME_MS_END:
                     raise CommandRefused(f"{until_ms} is no time in milliseconds")
                 return self._bind(value, Binding(key, until_ms, confirmed=False), context.time_ms)
-            case [Opcode.CONFIRM, str(value), int(key)]:
+            case [Opcode.CONFIRM, str() as value, int() as key]:
                 return self._confirm(value, key)
             case [Opcode.UNBIND, str(value)]:
                 return self._unbind(value)
@@ -85,15 +86,14 @@ class Bindings:
         if binding is None or self._has_expired(binding, now_ms):
             binding = requested
             self._values.put(value, list(binding))
+            if binding.until_ms < self._earliest_ms.get(shard := shard_of(value), 0):
+                self._earliest_ms[shard] = binding.until_ms
         return [binding.key, binding.confirmed]
 
     def _confirm(self, value: str, key: int) -> bool:
-        binding = self.get(value)
-        if binding is None or binding.key != key:
-            return False  # the binding has ended, and a newer one for another key must not be confirmed
-        if not binding.confirmed:
-            self._values.put(value, list(binding._replace(confirmed=True)))
-        return True
+        # The binding may have ended, and a newer one for another key must not be confirmed.
+        binding = self._values.update(value, lambda old: [*old[:2], True] if old[0] == key else old)
+        return binding is not None and binding[0] == key
 
     def _unbind(self, value: str) -> list[Any]:
         """Free the value if its key has been executed. Return `[its key or 0, whether the value is now free]`."""
@@ -110,9 +110,11 @@ class Bindings:
 
     def _sweep(self, now_ms: int) -> None:
         """Remove the expired bindings of the next shard."""
-        for value, packed in self._values.shard(self._sweep_shard).items():
-            if self._has_expired(Binding(*packed), now_ms):
-                self._values.remove(value)
+        if self._earliest_ms.get(self._sweep_shard, 0) <= now_ms and (shard := self._values.shard(self._sweep_shard)):
+            self._earliest_ms[self._sweep_shard] = min([until_ms for _, until_ms, _ in shard.values()])
+            for value, (key, until_ms, _) in shard.items():
+                if until_ms <= now_ms and key in self._executed:
+                    self._values.remove(value)
         self._sweep_shard = (self._sweep_shard + 1) % SHARDS
 
     def forget(self, value: str) -> None:
@@ -128,4 +130,5 @@ class Bindings:
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         self._sweep_shard = msgpack.unpackb(pieces[0])
+        self._earliest_ms = {}
         self._values.load(pieces[1:])

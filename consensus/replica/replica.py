@@ -95,10 +95,10 @@ class Replica:
         if snapshot is not None:
             self._load(snapshot)
         environment = Environment(node=node, links=links, config=config, clock=clock, rng=rng)
-        self.raft = RaftNode(environment, storage, self, start=snapshot, sync=sync)
         self.snapshots = SnapshotJob(
             storage.snapshots, background, config, index=1 if snapshot is None else snapshot.head.index, now=clock()
         )
+        self.raft = RaftNode(environment, storage, self, start=snapshot, sync=sync)
 
     @property
     def session(self) -> int | None:
@@ -161,6 +161,7 @@ class Replica:
             if kind == MEMBERSHIP:
                 self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
         self.hashes.applied(index, self.ledger.hash)
+        self.snapshots.applied(len(command))
 
     def install(self, snapshot: Snapshot) -> None:
         """Load a snapshot from the leader, and answer this process's calls whose entries it includes."""

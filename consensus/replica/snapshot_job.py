@@ -21,9 +21,14 @@ from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, SnapshotWriter
 
 LOG = logging.getLogger("quorate.consensus")
-SECTIONS_WAITING_MAX = 8  # submitted to the executor but not yet written
-SECTIONS_PER_TICK = 1  # serializing one takes a few milliseconds at most
+SECTIONS_WAITING_MAX = 16  # submitted to the executor but not yet written
+# A tick serializes one section, which takes a few milliseconds at most. To keep up with a heavy load, it adds one for
+# every so many bytes of entries that the last tick applied.
+APPLIED_BYTES_PER_SECTION = 4096
 RETRY_S = 5.0  # after a full disk
+# A restart replays the entries since the last snapshot, which takes far longer per byte than loading it. So a snapshot
+# is also due when they exceed this size plus this share of the last one.
+REPLAY_BYTES, REPLAY_SHARE = 2 << 20, 0.03
 
 
 class SnapshotJob:
@@ -38,6 +43,7 @@ class SnapshotJob:
         self._retry_at = float("-inf")
         self._last_index = index
         self._requested = False
+        self._tick_bytes = self._replay_bytes = self._snapshot_bytes = 0
         self._writer: SnapshotWriter | None = None
         self._sections: Iterator[tuple[str, bytes]] | None = None
         self._index = 0  # the log index of the snapshot in progress; `_last_index` is that of the previous one
@@ -48,6 +54,12 @@ class SnapshotJob:
         """Request a snapshot as soon as any new entry has been applied."""
         if self._writer is None:
             self._requested = True
+
+    def applied(self, entry_bytes: int) -> None:
+        self._replay_bytes += entry_bytes
+        self._tick_bytes += entry_bytes
+        if self._replay_bytes > REPLAY_BYTES + REPLAY_SHARE * self._snapshot_bytes:
+            self.want()
 
     def is_busy(self) -> bool:
         """Return whether the next tick has a section to serialize and therefore should not wait."""
@@ -68,6 +80,7 @@ class SnapshotJob:
             return None
 
     def _step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
+        applied_bytes, self._tick_bytes = self._tick_bytes, 0
         while self._pending_writes and self._pending_writes[0].done():
             self._pending_writes.popleft().result()
         if self._finish is not None:
@@ -83,7 +96,7 @@ class SnapshotJob:
                 self._begin(raft, ledger, now)
             return None
         assert self._sections is not None
-        for _ in range(SECTIONS_PER_TICK):
+        for _ in range(1 + applied_bytes // APPLIED_BYTES_PER_SECTION):
             if len(self._pending_writes) >= SECTIONS_WAITING_MAX:
                 break
             section = next(self._sections, None)
@@ -91,6 +104,7 @@ class SnapshotJob:
                 self._sections = None
                 self._finish = self._background.submit(self._writer.finish)
                 break
+            self._snapshot_bytes += len(section[1])
             self._pending_writes.append(self._background.submit(self._writer.write_section, *section))
         return None
 
@@ -109,6 +123,7 @@ class SnapshotJob:
         if position < 1:  # a snapshot also stores the entry before its last one
             return
         self._requested, self._started_at, self._index = False, now, index
+        self._replay_bytes = self._snapshot_bytes = 0
         head = SnapshotHead(last=log[position], before=log[position - 1], members=raft.members_at(index))
         self._writer = self._store.writer(head)
         self._sections = iter(ledger.freeze())

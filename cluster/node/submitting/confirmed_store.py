@@ -25,13 +25,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, NamedTuple
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.values.formats.envelope import encode_key
-from quorate.consensus import BindAnswer, ConsensusError, KeyService
+from quorate.consensus import ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
 # The retry of a dead-lettered task gets a unique value with this prefix, so that repeating the request adds no task.
@@ -104,7 +104,7 @@ def bind_and_store(
     # Step 3: confirm. Orders come first, because a submit that finds its value confirmed does nothing more.
     failed |= _change_orders(ledger, confirm, _order_pairs(pending), deadline)
     to_confirm = [(task.value, key) for key, task in pending.items() if task.value and key not in failed]
-    _await_all([ledger.confirm_future(value, key, timeout_s=CONFIRM_S) for value, key in to_confirm], deadline)
+    ledger.confirm_many(to_confirm, timeout_s=min(CONFIRM_S, max(0.1, deadline - time.monotonic())))
 
     # `results` covers only the binding, so a failure in a later step overrides a successful result.
     return [result if result.error is not None else failed.get(result.key, result) for result in results]
@@ -116,14 +116,8 @@ def _bind(ledger: KeyService, tasks: Sequence[ToStore], deadline: float) -> tupl
     If several of the tasks have the same value, only one is written.
     """
     timeout_s = max(0.0, deadline - time.monotonic())
-    futures = {
-        index: ledger.bind_future(task.value, task.key, task.until_ms, timeout_s=timeout_s)
-        for index, task in enumerate(tasks)
-        if task.value
-    }
-    answers: dict[int, BindAnswer | Exception] = {
-        index: _result_or_error(future, deadline) for index, future in futures.items()
-    }
+    bindings = {index: (task.value, task.key, task.until_ms) for index, task in enumerate(tasks) if task.value}
+    answers = dict(zip(bindings, ledger.bind_many(list(bindings.values()), timeout_s=timeout_s), strict=True))
     results: list[Stored] = []
     to_write: dict[int, ToStore] = {}
     failed_orders: dict[int, Exception] = {}
@@ -197,20 +191,6 @@ def store_confirmed(
     messages = [(topic, encode_key(key), record) for key, (topic, record) in records.items()]
     reasons = producer.produce_many(messages, timeout_s=max(0.1, timeout_s))
     errors = {key: reason for key, reason in zip(records, reasons, strict=True) if reason is not None}
-    _await_all([confirm_key(key) for key in records if key not in errors], deadline)
+    confirmations = [confirm_key(key) for key in records if key not in errors]
+    wait(confirmations, min(CONFIRM_S, max(0.0, deadline - time.monotonic())))
     return errors
-
-
-def _await_all(confirmations: Sequence[Future[Any]], deadline: float) -> None:
-    """Wait up to `CONFIRM_S` for the confirmations, and ignore those that fail."""
-    until = min(deadline, time.monotonic() + CONFIRM_S)
-    for confirmation in confirmations:
-        _result_or_error(confirmation, until)
-
-
-def _result_or_error(future: Future[Any], deadline: float) -> Any:
-    """Return the result of a ledger call, or its error."""
-    try:
-        return future.result(max(0.0, deadline - time.monotonic()))
-    except (ConsensusError, TimeoutError) as error:
-        return error

@@ -1,6 +1,6 @@
 """A compact map from strings or integers to small msgpack values, stored in immutable shards.
 
-Each shard is a small dict packed with msgpack. Every read unpacks it and every change packs it again, which takes
+Each shard is a small dict packed with msgpack. Reading a value unpacks it and changing one packs it again, in
 microseconds for a few entries. The 2^16 shards hold a million entries at about 15 per shard and 60 to 80 bytes per
 entry, where a dict of tuples takes 250. Shards are never mutated, so a snapshot copies only the dict of shards, and any
 thread may read.
@@ -8,7 +8,7 @@ thread may read.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Generic, TypeVar
 from zlib import crc32
 
@@ -17,6 +17,7 @@ import msgpack
 SHARDS = 1 << 16
 PIECE_BYTES = 64 * 1024  # a piece of a snapshot ends at this size or at PIECE_SHARDS shards, whichever comes first
 PIECE_SHARDS = 512
+EMPTY_SHARD = b"\x80"
 
 Key = TypeVar("Key", str, int)
 
@@ -29,25 +30,44 @@ def shard_of(key: str | int) -> int:
 class PackedMap(Generic[Key]):
     """A map that one thread changes and any thread may read. Values must not be `None`."""
 
-    __slots__ = ("_count", "_shards")
+    __slots__ = ("_count", "_packer", "_shards")
 
     def __init__(self) -> None:
         self._shards: dict[int, bytes] = {}
-        self._count = 0
+        self._count, self._packer = 0, msgpack.Packer()
 
     def __len__(self) -> int:
         return self._count
 
     def get(self, key: Key) -> Any:
         """Return the value of a key, or `None` if it is missing."""
-        return self.shard(shard_of(key)).get(key)
+        number = shard_of(key)
+        return self.shard(number).get(key) if self._may_have(number, key) else None
 
     def put(self, key: Key, value: Any) -> None:
         number = shard_of(key)
-        shard = self.shard(number)
-        self._count += key not in shard
-        shard[key] = value
-        self._shards[number] = bytes(msgpack.packb(shard))
+        if self._may_have(number, key):
+            shard = self.shard(number)
+            self._count += key not in shard
+            shard[key] = value
+            self._shards[number] = self._packer.pack(shard)
+        else:  # append the entry without unpacking the others
+            size, entries = _split(self._shards.get(number, EMPTY_SHARD))
+            packer = self._packer
+            self._shards[number] = packer.pack_map_header(size + 1) + entries + packer.pack(key) + packer.pack(value)
+            self._count += 1
+
+    def update(self, key: Key, change: Callable[[Any], Any]) -> Any:
+        """Replace an existing value with `change(value)` and return that, or `None`. Arrays are passed as tuples."""
+        number = shard_of(key)
+        shard = msgpack.unpackb(self._shards.get(number, EMPTY_SHARD), strict_map_key=False, use_list=False)
+        if key in shard:
+            shard[key] = change(shard[key])
+            self._shards[number] = self._packer.pack(shard)
+        return shard.get(key)
+
+    def _may_have(self, number: int, key: Key) -> bool:
+        return not isinstance(key, str) or key.encode() in self._shards.get(number, EMPTY_SHARD)
 
     def remove(self, key: Key) -> None:
         number = shard_of(key)
@@ -55,7 +75,7 @@ class PackedMap(Generic[Key]):
         if shard.pop(key, None) is not None:
             self._count -= 1
             if shard:
-                self._shards[number] = bytes(msgpack.packb(shard))
+                self._shards[number] = self._packer.pack(shard)
             else:
                 del self._shards[number]
 
@@ -75,8 +95,14 @@ class PackedMap(Generic[Key]):
 
     def load(self, pieces: Sequence[bytes]) -> None:
         shards = {number: data for piece in pieces for number, data in msgpack.unpackb(piece)}
-        self._count = sum(len(msgpack.unpackb(data, strict_map_key=False)) for data in shards.values())
+        self._count = sum(_split(data)[0] for data in shards.values())
         self._shards = shards
+
+
+def _split(shard: bytes) -> tuple[int, bytes]:
+    """Return the number of entries in a msgpack map, and the bytes after its header."""
+    header = {0xDE: 3, 0xDF: 5}.get(shard[0], 1)
+    return shard[0] & 0x0F if header == 1 else int.from_bytes(shard[1:header], "big"), shard[header:]
 
 
 def _pieces(shards: dict[int, bytes]) -> Iterator[bytes]:

@@ -13,7 +13,7 @@ import pytest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.replica.replica import Replica
-from quorate.consensus.replica.snapshot_job import RETRY_S, SnapshotJob
+from quorate.consensus.replica.snapshot_job import REPLAY_BYTES, RETRY_S, SnapshotJob
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk, DiskFull
 from quorate.consensus.storage.journal import SyncMode
@@ -99,3 +99,12 @@ def test_a_section_that_fails_during_a_step_is_reported_as_a_full_disk(
     section.set_exception(FULL)
     assert job.step(replica.raft, replica.ledger, 0.0) is None
     assert "snapshot_put_off" in caplog.text
+
+
+def test_large_entries_start_a_snapshot_before_its_time(replica: Replica) -> None:
+    job = SnapshotJob(replica.raft.snapshots, ManualExecutor(), replica.config, index=1, now=0.0)
+    for is_due in (False, True):
+        job.applied(REPLAY_BYTES)
+        job.step(replica.raft, replica.ledger, 0.0)
+        assert job.is_busy() == is_due
+    job.abort()
