@@ -120,11 +120,19 @@ def _overtake_failed(self: Ordering, listed: KeyList) -> int:
     )
 
 
+def _finish_sorted(self: Index, overflow: Any, wanted: Any, *rest: Any, sort: Any = Index.sort_overflow) -> None:
+    sort(self, overflow, wanted, *rest)
+    self.partitions[overflow.origin.assignment].open -= wanted
+
+
 EARLY, TWICE = "committed too early", "started twice"
 MUTANTS = LIFECYCLE_MUTANTS | {
     "original-completes-before-its-copy": Mutant((Sweep, "visit", _complete_before_copy), EARLY, _copying),
     "commit-passes-running-tasks": Mutant((Partition, "oldest", property(_oldest_waiting)), EARLY, scenario.contended),
     "checkpoint-omits-running-tasks": Mutant((Partition, "_checkpoint", _checkpoint_only_waiting), EARLY, _copying),
+    "commit-passes-tasks-sorted-out-of-the-overflow": Mutant(
+        (Index, "sort_overflow", _finish_sorted), EARLY, scenario.tenants
+    ),
     "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY, _borrowing),
     "rescan-reruns-failed-attempts": Mutant(
         (RecordClassifier, "events", _ignore_claims), "failed attempt ran again", scenario.rescanned

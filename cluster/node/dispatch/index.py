@@ -18,17 +18,18 @@ Partitions are identified by *assignment*: a number for one period in which this
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 
 from pyroaring import BitMap64
 
 from quorate.cluster.node.dispatch.instructions import Vanished
+from quorate.cluster.node.dispatch.overflow import may_overflow, overflow_of
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.subqueue import PREFETCH_BYTES, PrefetchQueue, Subqueue, among
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
-from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, QueueId
+from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, OVERFLOW, QueueId
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 
 # If a partition's previous owner died, it may have been running the first tasks of each subqueue. This many of them are
@@ -45,7 +46,8 @@ class Index:
 
     Attributes:
         partitions: The partitions by assignment number.
-        queues: The subqueues, as `queues[handler, priority][queue][assignment]`.
+        queues: The subqueues, as `queues[handler, priority][queue][assignment]`, without the overflows.
+        overflows: The subqueues whose tasks are not sorted by tenant yet (`overflow.py`).
         waiting: The number of waiting tasks by handler and kind (a named subset of the handler's tasks).
         woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies.
@@ -59,6 +61,7 @@ class Index:
         self.queues: dict[tuple[str, str], dict[QueueId, dict[int, Subqueue]]] = {}
         self.waiting: Counter[tuple[str, str]] = Counter()
         self.woken: dict[QueueId, None] = {}
+        self.overflows: dict[Subqueue, None] = {}
         self.to_prefetch = PrefetchQueue()
         self.cache_bytes = cache_bytes
         self.cached_bytes = 0
@@ -81,11 +84,11 @@ class Index:
         return sum(subqueue.waiting for subqueue in self.subqueues_of(queue))
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
-        """Return a copy of the unfinished offsets of a handler and tenant (its hashed ID). "" matches all."""
+        """Return the unfinished offsets that may belong to a handler and tenant (its hashed ID). "" matches all."""
         found: dict[PartitionId, BitMap64] = {}
         for subqueue in self.subqueues():
             queue, topic, number, *_ = subqueue.origin
-            if queue.handler and handler in ("", queue.handler) and tenant in ("", queue.tenant):
+            if queue.handler and handler in ("", queue.handler) and (not tenant or queue.tenant in (tenant, OVERFLOW)):
                 offsets = found.setdefault((topic, number), BitMap64())
                 offsets |= subqueue.open
         return found
@@ -135,9 +138,13 @@ class Index:
             return
         total_bytes = 0
         for group in scanned.groups:
-            subqueue, offsets = self._subqueue(partition, group.queue, now), BitMap64(group.offsets)
+            queue = group.queue
+            if may_overflow(queue) and queue not in partition.subqueues:
+                overflow = overflow_of(queue)
+                queue = overflow if overflow in partition.subqueues or partition.unserved.is_full(overflow) else queue
+            subqueue, offsets = self._subqueue(partition, queue, now), BitMap64(group.offsets)
             size, bytes_before = sum(map(len, group.values)), subqueue.cached_bytes
-            size += len(offsets) * (len(header_of(group.queue)) + KAFKA_RECORD_BYTES)
+            size += len(offsets) * (len(header_of(queue)) + KAFKA_RECORD_BYTES)
             subqueue.append(group, offsets, size, partition.first_stored_ms(group.keys, scanned.stored_ms))
             partition.open |= offsets
             partition.changes += 1
@@ -183,6 +190,7 @@ class Index:
             self.cached_bytes += subqueue.cached_bytes - bytes_before
             self._adjust_waiting(subqueue, -len(offsets))
             partition = self.partitions[subqueue.origin.assignment]
+            partition.unserved.discard(queue)
             to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
             # Only records below `end`, where the log ended when this node got the partition, can be suspects.
@@ -197,7 +205,7 @@ class Index:
                 self.to_prefetch.add(subqueue)
         return records
 
-    def take_waiting(self, subqueue: Subqueue, offsets: Sequence[int]) -> BitMap64:
+    def take_waiting(self, subqueue: Subqueue, offsets: Iterable[int]) -> BitMap64:
         """Take those of these offsets that are waiting, wherever they are in the subqueue, and return them."""
         bytes_before = subqueue.cached_bytes
         found = subqueue.remove_waiting(BitMap64(offsets))
@@ -227,7 +235,7 @@ class Index:
             self.take_waiting(subqueue, offsets)
             self.complete(origin, offsets)
 
-    def give_back(self, origin: RecordOrigin, offsets: Sequence[int], *, must_claim: bool = False) -> None:
+    def give_back(self, origin: RecordOrigin, offsets: Iterable[int], *, must_claim: bool = False) -> None:
         """Let tasks that were taken wait again, in their original order.
 
         With `must_claim`, another node may have started them, so they must be claimed (see `take`).
@@ -272,6 +280,33 @@ class Index:
         self.trim_cache(now)
         return Vanished(subqueue.origin, len(vanished)) if vanished else None
 
+    def sort_overflow(self, overflow: Subqueue, wanted: BitMap64, fetched: Fetched, now: float) -> Vanished | None:
+        """Move the `wanted` tasks that were read from an overflow to their tenants' subqueues."""
+        if overflow not in self.overflows:
+            return None
+        partition, missing = self.partitions[overflow.origin.assignment], wanted & overflow.uncached
+        missing.remove_range(fetched.stop, partition.position)
+        moved = BitMap64()
+        for whole in fetched.groups:
+            if (group := among(whole, missing)).offsets and overflow_of(group.queue) == overflow.origin.queue:
+                subqueue, offsets = self._subqueue(partition, group.queue, now), BitMap64(group.offsets)
+                if not subqueue.open:
+                    subqueue.since_ms, subqueue.record_bytes = overflow.since_ms, overflow.record_bytes
+                is_next = not subqueue.uncached
+                subqueue.open |= offsets
+                self.give_back(subqueue.origin, group.offsets)
+                if is_next:
+                    self._cache_bodies(subqueue, group, now)
+                moved |= offsets
+                last_value = group.values[0]
+        if moved:
+            overflow.since_ms = overflow.stored_ms(last_value)
+        if missing:
+            self.remove(overflow.origin, list(missing))
+            partition.open |= moved
+        self.trim_cache(now)
+        return Vanished(overflow.origin, len(missing) - len(moved)) if missing != moved else None
+
     def trim_cache(self, now: float) -> None:
         """If the cache exceeds its limit, drop bodies from the tails of the subqueues that have the most."""
         if self.cached_bytes <= self.cache_bytes or now < self._no_eviction_until:
@@ -306,12 +341,20 @@ class Index:
             subqueue = partition.subqueues[queue] = Subqueue(
                 RecordOrigin(queue, *partition.id), suspects=suspects, now=now
             )
-            by_queue = self.queues.setdefault((queue.handler, queue.priority), {})
-            by_queue.setdefault(queue, {})[partition.id.assignment] = subqueue
+            if queue.tenant == OVERFLOW:
+                self.overflows[subqueue] = None
+            else:
+                partition.unserved.add(queue)
+                by_queue = self.queues.setdefault((queue.handler, queue.priority), {})
+                by_queue.setdefault(queue, {})[partition.id.assignment] = subqueue
         return subqueue
 
     def _forget(self, partition: Partition, subqueue: Subqueue) -> None:
         queue = subqueue.origin.queue
+        if queue.tenant == OVERFLOW:
+            del partition.subqueues[queue], self.overflows[subqueue]
+            return
+        partition.unserved.discard(queue)
         by_queue = self.queues[queue.handler, queue.priority]
         del partition.subqueues[queue], by_queue[queue][partition.id.assignment]
         if not by_queue[queue]:

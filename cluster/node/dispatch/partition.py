@@ -18,10 +18,11 @@ from collections.abc import Sequence
 
 from pyroaring import BitMap64
 
+from quorate.cluster.node.dispatch.overflow import UnservedTenants
 from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
 from quorate.cluster.values.log.log_events import Opened, Progress
-from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.queues import OVERFLOW, QueueId
 
 CHECKPOINT_EVERY_S = 2.0
 CHECKPOINT_BYTES_PER_S = 50_000  # large checkpoints are written less often
@@ -50,7 +51,7 @@ class Partition:
     def __init__(self, opened: Opened, now: float) -> None:
         self.id, self.end, self.is_clean = opened.partition, opened.end, opened.is_clean
         self.subqueues: dict[QueueId, Subqueue] = {}
-        self.open = BitMap64()
+        self.open, self.unserved = BitMap64(), UnservedTenants()
         self.position = self._reported_offset = opened.start
         self.is_leaving = False
         self.copied_ms: dict[bytes, int] = {}
@@ -125,12 +126,17 @@ class Partition:
         return Progress(self.id, oldest, checkpoint, is_last)
 
     def _checkpoint(self) -> Checkpoint:
+        """A checkpoint must name each task's tenant, so it ends before the first task in an overflow."""
+        overflows = [subqueue for queue, subqueue in self.subqueues.items() if queue.tenant == OVERFLOW]
+        position = min((subqueue.open.min() for subqueue in overflows), default=self.position)
         queues = []
         for queue, subqueue in self.subqueues.items():
             offsets = subqueue.open.copy()
-            offsets.run_optimize()
-            queues.append(OpenOffsets(queue, subqueue.since_ms, round(subqueue.record_bytes), offsets))
-        return Checkpoint(self.position, self.finished_bytes(), queues)
+            offsets.remove_range(position, self.position)
+            if offsets:
+                offsets.run_optimize()
+                queues.append(OpenOffsets(queue, subqueue.since_ms, round(subqueue.record_bytes), offsets))
+        return Checkpoint(position, 0 if overflows else self.finished_bytes(), queues)
 
     def _last_sample(self) -> tuple[int, int]:
         return self.position, self._scanned_bytes

@@ -1,9 +1,10 @@
 """Plans and tracks the requests that read records from Kafka again by offset.
 
 A node keeps the offsets of all its unfinished tasks in an `Index`, but caches only some of their *bodies* (the values
-of the Kafka records). It reads records again for three purposes:
+of the Kafka records). It reads records again for four purposes:
 
 - To refill the cache of a *subqueue*, which holds the tasks of one queue in one partition.
+- To sort the head of an *overflow* by tenant (`overflow.py`).
 - To *sweep* a partition, that is, to search it for cancelled, expired and long-waiting tasks (`sweep.py`).
 - To complete a *loan*, a group of tasks that this node borrows from another node. If their bodies are too large to
   send, the other node sends only the offsets.
@@ -12,8 +13,10 @@ of the Kafka records). It reads records again for three purposes:
 from __future__ import annotations
 
 from collections import Counter
-from itertools import count
+from itertools import count, islice
 from typing import NamedTuple
+
+from pyroaring import BitMap64
 
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.partition import Partition
@@ -41,8 +44,12 @@ class BorrowedBodies(NamedTuple):
     records: RawRecords
 
 
-# What a request is for: the subqueue to refill, the partition to sweep, or the loan to complete.
-Purpose = Subqueue | Partition | BorrowedBodies
+class OverflowHead(NamedTuple):
+    overflow: Subqueue
+    offsets: BitMap64
+
+
+Purpose = Subqueue | OverflowHead | Partition | BorrowedBodies
 
 
 class Rereads:
@@ -79,10 +86,25 @@ class Rereads:
                 open_by_type[Subqueue] += 1
                 origin, (first, stop) = subqueue.origin, subqueue.next_to_read()
                 requests.append(self._request(subqueue, origin.topic, origin.partition, first, stop, bytes_max))
+        if index.overflows and not open_by_type[OverflowHead]:
+            requests += self._plan_overflow(bytes_max)
         if may_sweep and not open_by_type[Partition] and (found := self._sweep.next_range()) is not None:
             partition, first, stop = found
             requests.append(self._request(partition, partition.id.topic, partition.id.number, first, stop, SWEEP_BYTES))
         return requests
+
+    def _plan_overflow(self, bytes_max: int) -> list[Reread]:
+        """Return a request for the next overflow whose unserved tenants are running out. They take turns."""
+        overflows = self._index.overflows
+        for overflow in overflows:
+            queue, topic, number, assignment, *_ = overflow.origin
+            wanted = self._index.partitions[assignment].unserved.wanted(queue)
+            if wanted and (head := BitMap64(islice(self._sweep.not_copying(assignment, overflow.uncached), wanted))):
+                overflows[overflow] = overflows.pop(overflow)
+                return [
+                    self._request(OverflowHead(overflow, head), topic, number, head.min(), head.max() + 1, bytes_max)
+                ]
+        return []
 
     def for_loan(self, records: RawRecords) -> Reread:
         """Return a new request for the bodies of borrowed records."""

@@ -21,6 +21,7 @@ from pyroaring import BitMap64
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.formats.log_record import RecordGroup
+from quorate.cluster.values.log.queues import OVERFLOW
 from quorate.cluster.values.log.records import RecordOrigin
 
 RECORD_OVERHEAD_BYTES = 130  # of the Python objects for one cached offset, key and value
@@ -71,6 +72,7 @@ class Subqueue:
             counts how many of those are left. They need permission from the Raft group before they run.
         swept_below: The offset below which the *sweep*, a background pass over long-waiting tasks (`sweep.py`), has
             already examined the tasks.
+        purged: The number of tasks that the sweep has taken because of a purge, and has not read yet.
         swept_s: When the subqueue was last swept.
         record_bytes: The mean size of a record.
         used_s: When tasks were last taken or bodies last read.
@@ -78,14 +80,14 @@ class Subqueue:
 
     __slots__ = (
         *("_chunks", "read_ahead", "cached", "cached_bytes", "open", "origin", "record_bytes"),
-        *("since_ms", "suspects", "swept_below", "swept_s", "uncached", "used_s"),
+        *("purged", "since_ms", "suspects", "swept_below", "swept_s", "uncached", "used_s"),
     )
 
     def __init__(self, origin: RecordOrigin, *, suspects: int, now: float) -> None:
         self.origin, self.suspects = origin, suspects
         self.open, self.uncached = BitMap64(), BitMap64()
         self._chunks: deque[_Chunk] = deque()
-        self.cached = self.cached_bytes = self.since_ms = self.read_ahead = self.swept_below = 0
+        self.cached = self.cached_bytes = self.since_ms = self.read_ahead = self.swept_below = self.purged = 0
         self.record_bytes = 0.0
         self.used_s, self.swept_s = float("-inf"), now
 
@@ -125,7 +127,7 @@ class Subqueue:
         before = len(self.open)
         self.open |= offsets
         self.record_bytes = (before * self.record_bytes + size) / (before + len(offsets))
-        if self.uncached:
+        if self.uncached or self.origin.queue.tenant == OVERFLOW:
             self.uncached |= offsets
         else:
             self._chunks.append(self._new_chunk(group, size, stored_ms))

@@ -31,6 +31,7 @@ from quorate.cluster.node.dispatch.held import blocked_keys
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
 from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.overflow import overflow_of
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.renamed_task import renamed
 from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
@@ -52,6 +53,7 @@ RANGE_OFFSETS_MAX = 2000
 # finished records and some task has been unfinished for 10 s. Either threshold is enough.
 COPY_AFTER = ((16 << 20, 10.0), (1 << 20, 300.0))
 COPIES_IN_FLIGHT_MAX = 5000
+NEWEST_KEPT = 100  # the last tasks of a purged subqueue stay in it, as they may have been submitted after the purge
 
 # The actions for a record. An action can also be an `Outcome`, with which the task is then discarded.
 _REMOVE = "executed"  # the task has already finished, so remove it from the index
@@ -66,6 +68,8 @@ class _Pass:
     partition: Partition
     offsets: BitMap64
     copy_below: int
+    purged: dict[Subqueue, BitMap64]  # see `_take_purged`
+    urgent: BitMap64  # the offsets to visit first
 
 
 class Sweep:
@@ -102,6 +106,8 @@ class Sweep:
         rules, old_rules = self._node.rules, self._rules
         # When an operator has purged a handler or a lane (cost class), every task must be examined again.
         if (rules.purged_handlers, rules.purged_lanes) != (old_rules.purged_handlers, old_rules.purged_lanes):
+            for current in self._passes.values():
+                self._return_purged(current, current.offsets)
             self._passes.clear()
             for subqueue in self._index.subqueues():
                 subqueue.swept_below = 0
@@ -126,17 +132,48 @@ class Sweep:
         if copy_below:
             offsets = partition.open.copy()
             offsets.remove_range(copy_below, partition.position)
+        purged: dict[Subqueue, BitMap64] = {}
         for subqueue in partition.subqueues.values():
             if self._needs_sweep(subqueue, partition, now, wall_ms):
                 unseen = subqueue.open.copy()
                 unseen.remove_range(0, subqueue.swept_below)  # earlier sweeps have seen these offsets
                 offsets |= unseen
+                if taken := self._take_purged(subqueue, unseen - being_copied):
+                    purged[subqueue] = taken
                 subqueue.swept_below = partition.position
                 subqueue.swept_s = now
         offsets -= being_copied
         if offsets:
-            self._passes[assignment] = _Pass(partition, offsets, copy_below)
+            # New tasks wait behind those that stay in a purged subqueue. But copies must keep their order.
+            urgent = BitMap64(() if copy_below else (at for one, taken in purged.items() for at in one.open - taken))
+            self._passes[assignment] = _Pass(partition, offsets, copy_below, purged, urgent)
             self.counters["parked_swept"] += 1
+
+    def _take_purged(self, subqueue: Subqueue, offsets: BitMap64) -> BitMap64:
+        """Take a purged backlog out of its subqueue unread, so that new tasks need not wait behind it.
+
+        Each record is still read later, because marking its task as cancelled needs its key.
+        """
+        queue = subqueue.origin.queue
+        if len(offsets) <= NEWEST_KEPT or not self._rules.is_purged(queue.handler, queue.lane, subqueue.since_ms):
+            return BitMap64()
+        offsets.remove_range(offsets[len(offsets) - NEWEST_KEPT], offsets.max() + 1)
+        taken = self._index.take_waiting(subqueue, offsets)
+        subqueue.purged += len(taken)
+        return taken
+
+    def _return_purged(self, current: _Pass, offsets: BitMap64) -> None:
+        """Let these tasks wait again. Their visit then decides whether the purge really covers them."""
+        for subqueue, taken in current.purged.items():
+            if returned := taken & offsets:
+                taken.difference_update(returned)
+                swept_below, subqueue.purged = subqueue.swept_below, len(taken)
+                self._index.give_back(subqueue.origin, returned)
+                subqueue.swept_below = swept_below
+
+    def not_copying(self, assignment: int, offsets: BitMap64) -> BitMap64:
+        """Return the offsets that may move to another subqueue, because no `Copy` refers to their present one."""
+        return offsets - self.copies_in_flight.get(assignment, BitMap64())
 
     def next_range(self) -> tuple[Partition, int, int] | None:
         """Return the partition and the range of offsets to read next, if any. Partitions take turns."""
@@ -146,7 +183,7 @@ class Sweep:
             if current.offsets and assignment in self._index.partitions and not current.partition.is_leaving:
                 self._passes[assignment] = current
                 if sum(map(len, self.copies_in_flight.values())) < COPIES_IN_FLIGHT_MAX:
-                    first = current.offsets.min()
+                    first = (current.offsets & current.urgent or current.offsets).min()
                     # The highest offset to visit that is at most `RANGE_OFFSETS_MAX` after the first.
                     last = current.offsets[current.offsets.rank(first + RANGE_OFFSETS_MAX) - 1]
                     return current.partition, first, last + 1
@@ -162,14 +199,16 @@ class Sweep:
         wanted.add_range(fetched.request.first, fetched.stop)
         wanted &= current.offsets & current.partition.open
         current.offsets -= wanted
+        self._return_purged(current, wanted)
+        subqueues = current.partition.subqueues
         for group in fetched.groups:
-            subqueue = current.partition.subqueues.get(group.queue)
-            if subqueue is None:
-                continue
-            wanted_records = among(group, wanted & subqueue.open)
-            if wanted_records.offsets:
-                wanted -= BitMap64(wanted_records.offsets)
-                out += self._visit_subqueue(subqueue, wanted_records, current.copy_below, wall_ms)
+            for queue in (group.queue, overflow_of(group.queue)):
+                if (subqueue := subqueues.get(queue)) is None:
+                    continue
+                wanted_records = among(group, wanted & subqueue.open)
+                if wanted_records.offsets:
+                    wanted -= BitMap64(wanted_records.offsets)
+                    out += self._visit_subqueue(subqueue, wanted_records, current.copy_below, wall_ms)
         if not wanted:
             return out
         # Offsets that are still wanted were not in the answer, so Kafka no longer has their records.

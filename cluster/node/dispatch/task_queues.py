@@ -47,14 +47,14 @@ from quorate.cluster.node.dispatch.instructions import (
 from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.partition import Partition
-from quorate.cluster.node.dispatch.rereads import Rereads
+from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
 from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.dispatch.upkeep import Upkeep
 from quorate.cluster.node.limits.tenant_limits import TenantLimits
 from quorate.cluster.values.formats.envelope import keys_or_zeros
 from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
-from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueId
+from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim
 
@@ -311,7 +311,8 @@ class TaskQueues:
         """Tell the dispatcher about the queues that may have become able to run."""
         for woken in (self._index.woken, self._borrower.woken, self.tenants.woken):
             for queue in woken:
-                self._dispatcher.wake(queue)
+                if queue.tenant != OVERFLOW:
+                    self._dispatcher.wake(queue)
             woken.clear()
 
     def _may_run(self, queue: QueueId) -> bool:
@@ -480,12 +481,15 @@ class TaskQueues:
             self._out.append(self._rereads.for_loan(records))
 
     def _handle_fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
-        """Pass records that were read again to whatever asked for them: a body cache, a sweep or a loan."""
+        """Pass records that were read again to whatever asked for them."""
         match purpose := self._rereads.answered(fetched, self._now):
             case Subqueue():  # read to fill the cache of one queue in one partition
                 vanished = self._index.fill(purpose, fetched, self._now)
                 if vanished is not None:
                     self._out.append(vanished)
+            case OverflowHead(overflow, offsets):
+                offsets = self._sweep.not_copying(overflow.origin.assignment, offsets)
+                self._out += filter(None, [self._index.sort_overflow(overflow, offsets, fetched, self._now)])
             case Partition() if not is_connected:  # read for a sweep, but the ledger's replica may be outdated
                 pass  # the sweep could discard a task that a new owner has claimed; it reads the range again later
             case Partition():  # read for a sweep
@@ -517,7 +521,7 @@ class TaskQueues:
         self._in_flight[queue.handler] += change
         if not self._in_flight[queue.handler]:
             del self._in_flight[queue.handler]
-        if queue.tenant:
+        if queue.tenant and queue.tenant != OVERFLOW:
             self.tenants.add_running(queue, change)
 
     def _is_busy(self, key: int) -> bool:

@@ -73,7 +73,7 @@ class Upkeep:
                 oldest_ms = min(oldest_ms, subqueue.since_ms) if oldest_ms else subqueue.since_ms
             waiting = ready + blocked
             held = self._held.counts.get(origin, 0)
-            unfinished = len(subqueue.open)
+            unfinished = len(subqueue.open) - subqueue.purged
             count = QueueCount(
                 queue.handler,
                 queue.kind,

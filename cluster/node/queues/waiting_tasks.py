@@ -70,6 +70,8 @@ class WaitingTasks:
             envelope = decode_envelope(value)
         except RecordError:
             return None
+        if not query.matches(queue.handler, queue.tenant):  # an index does not know the tenant of every task
+            return None
         # Read the claim before the outcome. Otherwise a task that finishes in between would seem to have neither.
         claim = self._ledger.claim_of(key)
         if key in running or self._ledger.outcome(key) is not None:

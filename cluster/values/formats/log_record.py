@@ -20,7 +20,7 @@ import msgpack
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
 from quorate.cluster.values.log.legacy_topics import read_legacy
-from quorate.cluster.values.log.queues import UNREADABLE, QueueId
+from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
 from quorate.executor.encoding.payload import CallShape, call_shape
 from quorate.executor.retries import MISFIT
@@ -115,9 +115,10 @@ def group_records(
 
 def _decode_or_unreadable(topic: str, value: bytes) -> tuple[QueueId, bytes]:
     try:
-        return decode_logged(topic, value)
+        decoded = decode_logged(topic, value)
     except RecordError:
         return UNREADABLE, value
+    return (UNREADABLE, value) if decoded[0].tenant == OVERFLOW else decoded
 
 
 def _header_size(value: bytes) -> int:

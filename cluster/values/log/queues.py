@@ -42,6 +42,7 @@ class QueueId(NamedTuple):
 
 
 UNREADABLE = QueueId("")  # the queue of records that cannot be read as tasks; they go to the dead-letter queue
+OVERFLOW = "*"  # in an index, the tenant of the tasks that are not sorted by tenant yet; no record has it
 
 
 class QueueCount(NamedTuple):

@@ -167,3 +167,22 @@ def test_the_age_of_a_queue_follows_the_cancellation_of_its_oldest_task() -> Non
     node.state.cancelled += 1
     node.run(3)
     assert [(one.waiting, one.since_ms) for one in node.queues.summary.counts] == [(1, submitted_ms)]
+
+
+def test_a_new_task_does_not_wait_behind_a_purged_backlog() -> None:
+    node = OneNode()
+    node.submit(A, 30_000)
+    node.run(2)
+    node.submit(A, 150)  # after the purge, but before this node knows of it
+    node.state.rules = OperatorRules(purged_handlers={"a": 500})
+    requests = node.queues.turn(*node.time, is_connected=True)
+    assert [(count.waiting, count.dispatched) for count in node.queues.summary.counts] == [(100, 0)]
+    ended: list[int] = []
+    instructions = node.answer_rereads(requests)
+    for _ in range(40):
+        for each in only(Discard, instructions):
+            ended += each.records.offsets
+            node.queues.complete(each.records.origin, each.records.offsets)
+        instructions = node.run(0.1)
+    assert sorted(ended) == list(range(30_000))
+    assert node.queues.waiting()[A[:2]] == 150
