@@ -1,8 +1,9 @@
 """Batches the ledger requests of many tasks into few calls, and repeats each call until it is answered.
 
 An extra Raft entry costs as much as 400 extra keys in an entry, so requests (*instructions*) of the same `CallType`
-share a call. Marks, failures and doubts are sent at most once per `GATHER_S` for each type. Claims and releases hold up
-a task, so they are sent immediately, unless too many calls are already in flight.
+share a call. After a call for marks, failures or doubts, the next one of its type waits in proportion to the call's
+size, so a busy node sends few entries and a quiet one adds no delay. Claims and releases hold up a task, so they are
+sent immediately, unless too many calls are already in flight.
 
 If it is unknown whether a call took effect, the call is repeated under the same call ID. If the ledger has forgotten
 the ID, or has refused the call, a new call is made. That is safe, because each operation can be applied twice.
@@ -43,7 +44,8 @@ from quorate.consensus import ClaimAnswer, ClaimKind, ClaimState, ConsensusError
 
 CALL_KEYS_MAX = 4096  # the most keys that the ledger accepts in one call
 CALLS_IN_FLIGHT_MAX = 4  # per `CallType`
-GATHER_S = 0.010  # how long instructions are collected for one call
+GATHER_S = 0.010  # the longest that instructions are collected for one call
+GATHER_S_PER_KEY = 0.002
 UNAWAITED_GATHER_S = 0.050  # replaces `GATHER_S` for `_UNCLAIMED_SUCCESSES` while nothing is waiting for those marks
 REPEAT_AFTER_S = 0.2  # the delay before an unanswered call is repeated
 
@@ -107,7 +109,7 @@ class LedgerCalls:
     """Makes the ledger calls for the instructions passed to `add`, and turns the answers into `events`.
 
     The caller runs a loop: `add` instructions, `send` the calls that are due, collect the `events`, and sleep for
-    `wait_s`. To end that sleep early, `on_answer()` is called, on any thread, when a claim or a release is answered.
+    `wait_s`. To end that sleep early, `on_answer()` is called, on any thread, when a call is answered.
 
     Attributes:
         has_mark_waiters: Whether anything may be waiting for marks, such as a client that wants a result, or the
@@ -148,11 +150,9 @@ class LedgerCalls:
                 assert_never(instruction)
 
     def wait_s(self, now: float, longest_s: float) -> float:
-        """Return how long the caller may sleep before it must call `send`, or poll `events` for answers."""
-        if not (self._in_flight or self._unsent or self._to_repeat):
+        """Return how long the caller may sleep before it must call `send`."""
+        if not (self._unsent or self._to_repeat):
             return longest_s
-        if self._in_flight:
-            longest_s = min(longest_s, GATHER_S)
         times = [self._due_at(call_type, now) for call_type in self._unsent if self._may_send(call_type)]
         times += [at for at, _, _ in self._to_repeat]
         return min([longest_s, *(max(0.0, at - now) for at in times)])
@@ -200,6 +200,7 @@ class LedgerCalls:
 
     def _send(self, call_type: CallType, now: float) -> None:
         items = self._unsent[call_type]
+        gather_s = min(GATHER_S, GATHER_S_PER_KEY * len(items))
         while items and self._may_send(call_type):
             call = _Call(call_type=call_type, items=items[:CALL_KEYS_MAX])
             del items[: len(call.items)]
@@ -207,7 +208,7 @@ class LedgerCalls:
         if not items:
             del self._unsent[call_type]
         if call_type.operation not in URGENT_OPERATIONS:
-            self._due[call_type] = now + GATHER_S
+            self._due[call_type] = now + gather_s
         if call_type == _UNCLAIMED_SUCCESSES:
             self._unawaited_due = now + UNAWAITED_GATHER_S
 
@@ -247,8 +248,7 @@ class LedgerCalls:
 
     def _done(self, call: _Call, future: Future[Any]) -> None:
         self._answered.append((call, future))
-        if call.call_type.operation in URGENT_OPERATIONS:
-            self._on_answer()
+        self._on_answer()
 
     def _event(self, call: _Call, answers: Any) -> Event:
         """Return the event for an answered call.

@@ -15,7 +15,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import repeat
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.history.history_buffer import LONG_S, NO_TIMES, HistoryBuffer
@@ -67,7 +67,15 @@ from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Ou
 LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
 
-ToStore = StoreResults | StoreRetry | StoreDead | Undecodable
+
+class Failures(NamedTuple):
+    """Retry or dead-letter records that are written together."""
+
+    keys: list[int]
+    values: list[bytes]
+
+
+ToStore = StoreResults | Failures | Undecodable
 
 
 class LifeDriver:
@@ -104,6 +112,7 @@ class LifeDriver:
         self._retry_planner, self.store, self._history_buffer = retrying, store, history_buffer
         self._ledger_calls = LedgerCalls(ledger, wake)
         self.failures = FailureLog()
+        self._unstored: dict[tuple[str, int | None], Failures] = {}  # by topic and partition
         self._checks: list[Task] = []
         self._starting_by_key: dict[int, tuple[str, str]] = {}  # the handler and kind of each task in `starting`
         self.session = 0  # the ID under which this node holds its lease, or 0 before it has one
@@ -122,6 +131,10 @@ class LifeDriver:
         """Pass an event to `TaskLife`, and carry out the instructions that it returns."""
         for instruction in self.life.handle(event, now):
             self._execute(instruction)
+        while self._unstored:
+            (topic, partition), failures = self._unstored.popitem()
+            records = list(zip(map(encode_key, failures.keys), failures.values, strict=True))
+            self.store.store(failures, topic, records, partition=partition)
 
     def dead_letter(self, record: Undecodable) -> None:
         """Write a record that is not a task to the dead-letter topic, and then complete it."""
@@ -175,10 +188,8 @@ class LifeDriver:
         for request, positions in self.store.stored(now):
             if isinstance(request, Undecodable):
                 self.settled.append(Complete(origin=request.origin, offsets=[request.offset]))
-            elif isinstance(request, StoreResults):
-                self.handle(WriteAcked(keys=[request.keys[at] for at in positions]), now)
             else:
-                self.handle(WriteAcked(keys=[request.key]), now)
+                self.handle(WriteAcked(keys=[request.keys[at] for at in positions]), now)
         self.store.send_again(now)
         for event in self._ledger_calls.events(now):
             self._count_answer(event)
@@ -323,7 +334,7 @@ class LifeDriver:
                 assert_never(instruction)
 
     def _store_failure(self, instruction: StoreRetry | StoreDead) -> None:
-        """Log a failure, add it to the history, and write the task's retry or dead-letter record to Kafka."""
+        """Log a failure, add it to the history, and queue the task's retry or dead-letter record for Kafka."""
         record = self.life.record(instruction.key)
         assert record is not None, "a copy of a task that is not here"
         envelope, now_ms = decode_envelope(record.value), math.ceil(time.time() * 1000)
@@ -357,4 +368,6 @@ class LifeDriver:
                 partition = ORDERED_PARTITION if envelope.order else None
             case _:
                 assert_never(instruction)
-        self.store.store(instruction, topic, [(encode_key(instruction.key), value)], partition=partition)
+        failures = self._unstored.setdefault((topic, partition), Failures([], []))
+        failures.keys.append(instruction.key)
+        failures.values.append(value)
