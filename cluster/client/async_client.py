@@ -322,10 +322,10 @@ class AsyncClient:
         """Return the end of a task's printed and logged output. See `Client.output`."""
         return await self._run(self._conversation.output(key))
 
-    def dead(self, chosen: DeadFilter, *, with_arguments: bool = False) -> AsyncIterator[DeadPage]:
+    def dead(self, chosen: DeadFilter, *, with_arguments: bool = False, newest: int = 0) -> AsyncIterator[DeadPage]:
         """List the dead-letter queue, with `async for`. See `Client.dead`."""
         return self._pages(
-            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s),
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest),
             "",
             lambda page: page.cursor,
         )

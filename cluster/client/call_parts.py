@@ -5,9 +5,12 @@ A *key* is a task's integer ID. An *order key* is unrelated: tasks that share on
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import accumulate
 
 from quorate.cluster.rpc import wire
+from quorate.cluster.values.similar_tasks import has_order_key, select, sizes_of
 from quorate.cluster.values.task import NewTask
 
 CONCURRENT_CALLS = 3  # per bulk submit: one being built, one in transit and one being answered
@@ -23,7 +26,7 @@ def submit_parts(tasks: Sequence[NewTask]) -> list[Sequence[NewTask]]:
 
     Tasks with an order key must arrive in order, so they stay in one part.
     """
-    if any(task.order_key for task in tasks):
+    if has_order_key(tasks):
         return [tasks]
     return [tasks[start : start + wire.TASKS_MAX] for start in range(0, len(tasks), wire.TASKS_MAX)]
 
@@ -33,11 +36,5 @@ def indexes_that_fit(tasks: Sequence[NewTask], indexes: Sequence[int]) -> list[i
 
     A quarter of the message is left for names and framing.
     """
-    free_bytes = wire.MESSAGE_BYTES_MAX * 3 // 4
-    batch: list[int] = []
-    for index in indexes[: wire.TASKS_MAX]:
-        free_bytes -= len(tasks[index].arguments) + len(tasks[index].metadata)
-        if batch and free_bytes < 0:
-            break
-        batch.append(index)
-    return batch
+    totals = list(accumulate(sizes_of(select(tasks, indexes[: wire.TASKS_MAX]))))
+    return list(indexes[: max(1, bisect_right(totals, wire.MESSAGE_BYTES_MAX * 3 // 4))])

@@ -35,6 +35,7 @@ from quorate.cluster.values.errors import (
     WasCancelled,
 )
 from quorate.cluster.values.refusals import predecessor_refusal
+from quorate.cluster.values.similar_tasks import keys_of, select
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
 from quorate.executor.encoding.payload import lost_value
 from quorate.executor.errors import ValueLost
@@ -108,9 +109,9 @@ class Conversation:
         independent, so that a refusal affects no other task.
         """
         deadline = self.clock() + timeout_s
-        keyless_count = sum(not task.key for task in tasks)
-        new_keys = iter((yield from self._draw(keyless_count, deadline)))
-        keys = [task.key or next(new_keys) for task in tasks]
+        own_keys = keys_of(tasks)
+        new_keys = iter((yield from self._draw(own_keys.count(0), deadline)))
+        keys = [key or next(new_keys) for key in own_keys]
         if on_keys_assigned is not None:
             on_keys_assigned(keys)
         answers: list[Submitted | None] = [None] * len(tasks)
@@ -126,7 +127,7 @@ class Conversation:
 
         while pending:
             batch = indexes_that_fit(tasks, pending)
-            request = wire.tasks_to_message((tasks[index] for index in batch), (keys[index] for index in batch))
+            request = wire.tasks_to_message(select(tasks, batch), [keys[index] for index in batch])
             try:
                 response = yield from self.call("Submit", request, deadline)
             except Exhausted as error:
@@ -144,9 +145,11 @@ class Conversation:
                 raise Unavailable(
                     f"the node returned {len(response.tasks)} answers for {len(batch)} tasks: submit again"
                 )
-            for index, message in zip(batch, response.tasks, strict=True):
-                answers[index] = wire.submitted_from_message(message)
-            repeat = {index for index, task in zip(batch, response.tasks, strict=True) if task.code == "unavailable"}
+            repeat = set()
+            for index, answer in zip(batch, map(wire.submitted_from_message, response.tasks), strict=True):
+                answers[index] = answer
+                if answer.code == "unavailable":
+                    repeat.add(index)
             pending = still_pending(set(batch) - repeat)
             if not repeat.isdisjoint(pending):  # some tasks are to be sent again
                 self._use_next_node()  # before the deadline check, so that the next call does not start at a slow node
@@ -171,15 +174,20 @@ class Conversation:
 
     def wait(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
         """Wait until all tasks have finished. Raises `WaitTimeout`, or `Unavailable` if no node responds."""
-        deadline = self.clock() + timeout_s
+        yield from self._wait(keys, timeout_s, with_result=False)
+
+    def _wait(self, keys: Sequence[int], timeout_s: float, *, with_result: bool) -> Steps[list[TaskStatus]]:
+        """Return the statuses that the node has added to its answers. Nodes before 0.4 add none."""
+        deadline, statuses = self.clock() + timeout_s, list[TaskStatus]()
         unfinished = list(dict.fromkeys(keys))
         while unfinished:
             part = unfinished[: wire.TASKS_MAX]
             left_s = max(deadline - self.clock(), 0.0)
-            request = pb.WaitRequest(keys=part, timeout_s=min(left_s, WAIT_SLICE_S))
+            request = pb.WaitRequest(keys=part, timeout_s=min(left_s, WAIT_SLICE_S), with_result=with_result)
             # The call may outlive the deadline a little: the node's answer is more informative than a timeout.
             sent_at = self.clock()
             response = yield from self.call("Wait", request, deadline + 1.0, attempt_s=WAIT_SLICE_S + 1.0)
+            statuses += map(wire.status_from_message, response.tasks)
             if len(response.open_keys) == len(part):  # none of them has finished
                 self._use_next_node()  # this node may be cut off from the others, and not see tasks finish
             unfinished = list(response.open_keys) + unfinished[len(part) :]
@@ -194,6 +202,7 @@ class Conversation:
                     f"{bound}{len(unfinished)} of {len(set(keys))} tasks did not finish within {timeout_s:g} s (keys "
                     f"{listed_keys}{more}): wait again, or check their status{failure}"
                 )
+        return statuses
 
     def last_error(self, unfinished: Iterable[int], waited_s: float) -> Steps[str]:
         """Return a clause for `WaitTimeout` that names the last error of one of these tasks, or "" if none is known.
@@ -244,14 +253,15 @@ class Conversation:
     def result(self, key: int, timeout_s: float) -> Steps[bytes]:
         """Wait for a task's encoded result. Raises `TaskDead`, `ResultGone`, `WaitTimeout` or `Unavailable`."""
         deadline = self.clock() + timeout_s
-        yield from self.wait([key], timeout_s)
+        statuses = yield from self._wait([key], timeout_s, with_result=True)
         # The task has finished, but its result may arrive a little later. Wait for it for the rest of the timeout, but
         # for at least one second and at most `RESULT_GRACE_S`.
         grace_end = max(deadline, self.clock() + 1.0)
         grace_end = min(grace_end, self.clock() + RESULT_GRACE_S)
         gone_count = 0  # how many answers said that the result has expired
         while True:
-            (status,) = yield from self.status([key], with_result=True, timeout_s=max(grace_end - self.clock(), 0.5))
+            statuses = statuses or (yield from self.status([key], True, max(grace_end - self.clock(), 0.5)))
+            status = statuses.pop()
             if status.state is TaskState.DEAD:
                 error = status.error or f"task {key} failed permanently and is in the dead-letter queue"
                 raise TaskDead(error, status.error_classes)
@@ -354,7 +364,7 @@ def _fail_successors(
     """
     refused: dict[str, tuple[int, Submitted]] = {}  # by order key: the index and answer of its first refused task
     for index in sorted(done):
-        if tasks[index].order_key and (answer := answers[index]) is not None and answer.error is not None:
+        if (answer := answers[index]) is not None and answer.error is not None and tasks[index].order_key:
             refused.setdefault(tasks[index].order_key, (index, answer))
     if not refused:
         return indexes

@@ -39,7 +39,7 @@ from quorate.cluster.values.views import (
 )
 
 REPORT_TIMEOUT_S = 2.0  # a dead host must not hold up the other nodes' reports
-DEAD_TASKS_PER_CALL = 200
+DEAD_TASKS_PER_CALL = 1000
 
 Answer = TypeVar("Answer")
 
@@ -99,10 +99,12 @@ class OperatorConversation(Conversation):
         """Release an idempotency key (a `unique` value), and return the key of the task that had it, or 0."""
         return self.ask("FreeUnique", timeout_s, value=value, who=who)
 
-    def dead(self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float) -> Steps[DeadPage]:
+    def dead(
+        self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float, newest: int = 0
+    ) -> Steps[DeadPage]:
         """Return one page of the tasks in the dead-letter queue that match the filter `chosen`."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
-        return self.ask("Dead", timeout_s, with_arguments=with_arguments, **fields)
+        return self.ask("Dead", timeout_s, with_arguments=with_arguments, newest=newest, **fields)
 
     def settle_dead(self, verb: str, chosen: DeadFilter, cursor: str, who: str, timeout_s: float) -> Steps[SettledPage]:
         """Retry or discard one page of dead tasks. An unanswered call is safe to repeat."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
 from quorate.cluster.node.limits.drains import drained_nodes
@@ -52,13 +53,14 @@ class Housekeeping:
         reports: TaskReports,
         backlog: Backlog,
         topics: TopicChores,
+        dead: DeadTasks,
         *,
         chores: Sequence[Callable[[], None]],
         failed: Callable[[BaseException], None],
     ) -> None:
         self._settings, self._limits, self._ledger, self._executor = settings, limits, ledger, executor
         self._others, self._absent, self._flow, self._topics = others, absent, flow, topics
-        self._reports, self._backlog, self._chores = reports, backlog, chores
+        self._reports, self._backlog, self._dead, self._chores = reports, backlog, dead, chores
         self._thread = WatchedThread("housekeeping", self._run, failed)
         self.start = self._thread.start
 
@@ -107,6 +109,7 @@ class Housekeeping:
             max_rate={name: one.max_rate for name, one in handlers.items() if one.max_rate},
             index=self._flow.summary,  # the unfinished tasks in this node's partitions
             delayed=self._topics.delayed,
+            dead=self._dead.unsettled_count() or 0,
             has_waiters=self._flow.has_waiters,
             progress={
                 one.key: ProgressView(done=one.done, total=one.total, note=one.note)

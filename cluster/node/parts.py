@@ -28,11 +28,12 @@ from quorate.cluster.node.cancels.cancels import Cancels
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
+from quorate.cluster.node.delays.delay_indexer import DelayIndexer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup, is_confirmed
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.node.delays.early_runs import EarlyRuns
-from quorate.cluster.node.delays.purged_heads import PurgedHeads
+from quorate.cluster.node.delays.purged_delays import PurgedDelays
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext
@@ -72,6 +73,7 @@ from quorate.cluster.node.task_status.explanations import Explanations
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.task_status.tasks import NodeTasks
+from quorate.cluster.node.task_status.waiters import Waiters
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics, may_have_old_nodes
@@ -125,6 +127,9 @@ class Parts:
         lane_for = core.labels.lane_for
         other_nodes = OtherNodes(ledger)
 
+        def is_voter() -> bool:
+            return settings.listen in ledger.members()
+
         # If the ledger is flushed only periodically, an offset commit must wait until its tasks' outcomes are on disk.
         flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
         flushes = FlushBarrier(partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
@@ -141,7 +146,7 @@ class Parts:
         new_producer = partial(TaskProducer, kafka, problems=watch.problems)
         prompt = new_producer(acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
         bulk = new_producer(acks=settings.acks, name="tasks", partition_counts_from=prompt)
-        durable = new_producer(acks="all", name="results")
+        durable = new_producer(acks="all", name="results", linger_ms=PROMPT_LINGER_MS)
         self._producers = (bulk, prompt, durable)
         watch.on_replaced += [producer.renew for producer in self._producers]
 
@@ -204,6 +209,8 @@ class Parts:
             dead_topic(prefix),
             durable,
             ttl_s=settings.result_ttl_s,
+            data_dir=settings.data_dir,
+            is_voter=is_voter,
             first_unissued_key=partial(_first_unissued_key, ledger),
             failed=failed,
             watch=watch,
@@ -233,7 +240,7 @@ class Parts:
         )
         delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger), watch)  # finds delayed tasks by ID
         delayed = DelayedTasks(kafka, prefix, ledger)  # lists them by due time
-        dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable)
+        dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable, other_nodes)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
         doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision
         changes = OperatorChanges(ledger, limits, core.version)
@@ -246,6 +253,8 @@ class Parts:
         scheduler = Scheduler(  # creates the tasks of schedules when they are due
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
+        waiters = Waiters(ledger.executed, core.is_closing, failed)
+        ledger.on_change = waiters.ledger_changed
         task_states = NodeTasks(  # answers queries about tasks' states and results
             settings.name,
             ledger,
@@ -253,7 +262,7 @@ class Parts:
             self._results,
             core.reports,
             delay_lookup,
-            is_closing=core.is_closing,
+            waiters=waiters,
             loss=lambda: self._ownership.loss,  # describes an earlier ledger that was lost, if any
         )
         backlog = Backlog(
@@ -337,7 +346,10 @@ class Parts:
         self._topic_chores = TopicChores(settings, ledger, settled, self._ownership, core.orders, watch, failed=failed)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
-        purged_heads = PurgedHeads(ledger, core.orders, limits, core.labels, delay_lookup, self._history, failed=failed)
+        purged_delays = PurgedDelays(
+            ledger, core.orders, limits, core.labels, delay_lookup, delayed, self._history, failed=failed
+        )
+        delay_indexer = DelayIndexer(delay_lookup, failed)
         housekeeping = Housekeeping(
             settings,
             limits,
@@ -349,6 +361,7 @@ class Parts:
             core.reports,
             backlog,
             self._topic_chores,
+            dead,
             chores=(
                 cluster_limit_shares.start_if_needed,
                 lambda: scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
@@ -362,7 +375,8 @@ class Parts:
                 *(() if settings.workers_listen else [LastWill(settings.listen, ledger, executor, tls).renew]),
                 VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
                 OrderKeeper(ledger, core.orders).propose,  # cleans up the table of ordered tasks
-                purged_heads.start_if_needed,
+                lambda: purged_delays.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
+                lambda: delay_indexer.start_if_needed(backlog.delayed) if is_voter() else None,
             ),
             failed=failed,
         )
@@ -372,7 +386,7 @@ class Parts:
 
         # `start` starts the services in this order, after the flow thread. `stop_dispatching` stops them in reverse.
         self._services = (peer_queries, upgrade, housekeeping, tenant_limit_shares, self._ownership)
-        self._started_by_housekeeping = (scheduler, cluster_limit_shares, purged_heads)
+        self._started_by_housekeeping = (scheduler, cluster_limit_shares, purged_delays, delay_indexer)
 
     def start(self) -> None:
         """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""

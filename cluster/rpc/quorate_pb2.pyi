@@ -49,10 +49,12 @@ class NewTask(_message.Message):
     def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("tasks",)
+    __slots__ = ("tasks", "are_similar")
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    ARE_SIMILAR_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[NewTask]
-    def __init__(self, tasks: _Optional[_Iterable[_Union[NewTask, _Mapping]]] = ...) -> None: ...
+    are_similar: bool
+    def __init__(self, tasks: _Optional[_Iterable[_Union[NewTask, _Mapping]]] = ..., are_similar: _Optional[bool] = ...) -> None: ...
 
 class Submitted(_message.Message):
     __slots__ = ("key", "code", "error", "retry_after_s", "was_bound", "warning")
@@ -157,18 +159,22 @@ class StatusResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[TaskStatus, _Mapping]]] = ...) -> None: ...
 
 class WaitRequest(_message.Message):
-    __slots__ = ("keys", "timeout_s")
+    __slots__ = ("keys", "timeout_s", "with_result")
     KEYS_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_S_FIELD_NUMBER: _ClassVar[int]
+    WITH_RESULT_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedScalarFieldContainer[int]
     timeout_s: float
-    def __init__(self, keys: _Optional[_Iterable[int]] = ..., timeout_s: _Optional[float] = ...) -> None: ...
+    with_result: bool
+    def __init__(self, keys: _Optional[_Iterable[int]] = ..., timeout_s: _Optional[float] = ..., with_result: _Optional[bool] = ...) -> None: ...
 
 class WaitResponse(_message.Message):
-    __slots__ = ("open_keys",)
+    __slots__ = ("open_keys", "tasks")
     OPEN_KEYS_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
     open_keys: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, open_keys: _Optional[_Iterable[int]] = ...) -> None: ...
+    tasks: _containers.RepeatedCompositeFieldContainer[TaskStatus]
+    def __init__(self, open_keys: _Optional[_Iterable[int]] = ..., tasks: _Optional[_Iterable[_Union[TaskStatus, _Mapping]]] = ...) -> None: ...
 
 class CancelRequest(_message.Message):
     __slots__ = ("keys", "is_forced")
@@ -809,16 +815,18 @@ class DeadFilter(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[int]] = ..., places: _Optional[_Iterable[str]] = ..., handler: _Optional[str] = ..., since_ms: _Optional[int] = ..., error: _Optional[str] = ..., outcome: _Optional[str] = ...) -> None: ...
 
 class DeadRequest(_message.Message):
-    __slots__ = ("filter", "cursor", "limit", "with_arguments")
+    __slots__ = ("filter", "cursor", "limit", "with_arguments", "newest")
     FILTER_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     WITH_ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FIELD_NUMBER: _ClassVar[int]
     filter: DeadFilter
     cursor: str
     limit: int
     with_arguments: bool
-    def __init__(self, filter: _Optional[_Union[DeadFilter, _Mapping]] = ..., cursor: _Optional[str] = ..., limit: _Optional[int] = ..., with_arguments: _Optional[bool] = ...) -> None: ...
+    newest: int
+    def __init__(self, filter: _Optional[_Union[DeadFilter, _Mapping]] = ..., cursor: _Optional[str] = ..., limit: _Optional[int] = ..., with_arguments: _Optional[bool] = ..., newest: _Optional[int] = ...) -> None: ...
 
 class AttemptView(_message.Message):
     __slots__ = ("attempt", "at_ms", "node", "error")
@@ -865,16 +873,18 @@ class DeadTask(_message.Message):
     def __init__(self, key: _Optional[int] = ..., place: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., died_ms: _Optional[int] = ..., error: _Optional[str] = ..., retry_of: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., settled: _Optional[str] = ..., outcome: _Optional[str] = ..., retried_as: _Optional[int] = ...) -> None: ...
 
 class DeadResponse(_message.Message):
-    __slots__ = ("tasks", "cursor", "looked", "total")
+    __slots__ = ("tasks", "cursor", "looked", "total", "omitted")
     TASKS_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     LOOKED_FIELD_NUMBER: _ClassVar[int]
     TOTAL_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[DeadTask]
     cursor: str
     looked: int
     total: int
-    def __init__(self, tasks: _Optional[_Iterable[_Union[DeadTask, _Mapping]]] = ..., cursor: _Optional[str] = ..., looked: _Optional[int] = ..., total: _Optional[int] = ...) -> None: ...
+    omitted: int
+    def __init__(self, tasks: _Optional[_Iterable[_Union[DeadTask, _Mapping]]] = ..., cursor: _Optional[str] = ..., looked: _Optional[int] = ..., total: _Optional[int] = ..., omitted: _Optional[int] = ...) -> None: ...
 
 class SettleDeadRequest(_message.Message):
     __slots__ = ("verb", "filter", "cursor", "limit", "who")

@@ -5,11 +5,12 @@ The conversions name the fields explicitly, which is faster than protobuf reflec
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Any
 
 from quorate.cluster.rpc import quorate_pb2 as pb
+from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix
 from quorate.cluster.values.task import (
     TASK_OPTIONS,
     Cancellation,
@@ -40,6 +41,13 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
     """Build a submit request, using `keys` instead of the tasks' own. Adding messages in place halves the cost."""
     request = pb.SubmitRequest()
     add = request.tasks.add
+    if isinstance(tasks, SimilarTasks) and len(tasks) > 1 and not has_prefix(tasks.arguments):
+        request.are_similar = True
+        [first] = tasks_to_message([tasks[0]], [0]).tasks
+        shared = {field.name: value for field, value in first.ListFields() if field.name != "arguments"}
+        for arguments, key in zip(tasks.arguments, keys, strict=True):
+            add(key=key, arguments=arguments, **shared)
+        return request
     for task, key in zip(tasks, keys, strict=True):
         one = add(key=key, handler=task.handler, arguments=task.arguments)
         if task.arguments[:1] == MARKER:  # the arguments include time zones, which travel in their own field
@@ -58,6 +66,16 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
                 if value != default:
                     setattr(one, name, value)
     return request
+
+
+def tasks_from_message(request: pb.SubmitRequest) -> Sequence[NewTask]:
+    """Return the tasks of a request that has at least one."""
+    messages = list(request.tasks)
+    if not request.are_similar or any(map(attrgetter("zones"), messages)):
+        return [task_from_message(message) for message in messages]
+    return SimilarTasks(
+        task_from_message(messages[0]), [one.arguments for one in messages], [one.key for one in messages]
+    )
 
 
 def task_from_message(message: pb.NewTask) -> NewTask:

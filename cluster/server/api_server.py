@@ -12,6 +12,7 @@ import grpc
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.rpc import quorate_pb2_grpc, wire
 from quorate.cluster.server.call_threads import CallThreads
+from quorate.cluster.server.deferred_waits import DeferredWaits, WhenFinished
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.health import health_service
 from quorate.cluster.server.servicer import Servicer
@@ -40,6 +41,7 @@ class ApiServer:
         submits_at: The `host:port` to bind for the submit port, and the port number to advertise to clients (0 for the
             port that was bound). None disables the submit port.
         await_majority: Waits for a Raft quorum, given a timeout, before an operator's change. None without Raft.
+        when_finished: The node's method of that name. Without it, each waiting call occupies a thread.
     """
 
     def __init__(
@@ -50,12 +52,16 @@ class ApiServer:
         guard: Guard | None = None,
         submits_at: tuple[str, int] | None = None,
         await_majority: Callable[[float], None] | None = None,
+        when_finished: WhenFinished | None = None,
     ) -> None:
         self._address, self._guard = address, guard or Guard()
         self._threads = CallThreads(THREADS)
-        # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
-        self._server = grpc.server(self._threads, options=OPTIONS, interceptors=self._guard.interceptors)  # type: ignore[arg-type]
         self._servicer = Servicer(api, await_majority)
+        interceptors = self._guard.interceptors  # the token check comes first
+        if when_finished is not None:
+            interceptors.append(DeferredWaits(self._servicer, when_finished, self._threads))
+        # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
+        self._server = grpc.server(self._threads, options=OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
         self._server.add_generic_rpc_handlers((health_service(is_ready),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)

@@ -1,15 +1,13 @@
 """Implements the gRPC calls. Administrative ("operator") calls are generated from `rpc/operator_calls.py`.
 
-Every call has a deadline: the caller's, or `CALL_S` if it gave none. A waiting call occupies a thread, so it returns
-after `WAIT_SLICE_S` and the client calls again. Only `WAITS_MAX` calls wait concurrently; further ones check once and
-return. Unlike a streaming wait, this leaves no state on the node when a client disappears.
+Every call has a deadline: the caller's, or `CALL_S` if it gave none. A waiting call returns after `WAIT_SLICE_S`,
+and the client calls again, so a client that disappears leaves no state on the node.
 
 Tasks are identified by integer *keys*. `answer` runs a call's work and turns its errors into gRPC status codes.
 """
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from functools import cache
 from inspect import signature
@@ -30,7 +28,6 @@ if TYPE_CHECKING:  # the in-memory test cluster uses this module without the nod
     from quorate.cluster.node.api.node_api import NodeApi
 
 WAIT_SLICE_S = 5.0  # long enough to be cheap, short enough that stopping a node is not held up
-WAITS_MAX = 20  # the other threads stay free for submits
 
 
 class Servicer(quorate_pb2_grpc.QuorateServicer):
@@ -44,7 +41,6 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
 
     def __init__(self, api: NodeApi, await_majority: Callable[[float], None] | None = None) -> None:
         self._api, self._await_majority = api, await_majority
-        self._waits = threading.BoundedSemaphore(WAITS_MAX)
 
     def Submit(self, request: pb.SubmitRequest, context: grpc.ServicerContext) -> pb.SubmitResponse:
         response = self.submit(request, context)
@@ -55,7 +51,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     def submit(self, request: pb.SubmitRequest, context: CallContext) -> pb.SubmitResponse:
         """Handle a submit that arrived over gRPC or on the submit port."""
         check_count(request.tasks, context)
-        tasks = [wire.task_from_message(message) for message in request.tasks]
+        tasks = wire.tasks_from_message(request)
         results = answer(context, lambda: _raise_if_all_exhausted(self._api.submit(tasks, timeout_s=left_s(context))))
         return wire.submitted_to_message(results)
 
@@ -77,15 +73,14 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     def Wait(self, request: pb.WaitRequest, context: grpc.ServicerContext) -> pb.WaitResponse:
         """Wait briefly for the tasks to finish, and return the keys of those that have not."""
         check_count(request.keys, context)
-        timeout_s = max(0.0, min(request.timeout_s, WAIT_SLICE_S, left_s(context)))
         keys = list(request.keys)
-        may_wait = self._waits.acquire(blocking=False)
-        try:
-            still_open = answer(context, lambda: self._api.wait(keys, timeout_s=timeout_s if may_wait else 0.0))
-        finally:
-            if may_wait:
-                self._waits.release()
-        return pb.WaitResponse(open_keys=still_open)
+        still_open = answer(context, lambda: self._api.wait(keys, timeout_s=wait_s(request, context)))
+        if still_open or not request.with_result:
+            return pb.WaitResponse(open_keys=still_open)
+        # Answer well before the deadline. The client asks separately for a result that was not read in time.
+        timeout_s = left_s(context) / 3
+        statuses = answer(context, lambda: self._api.status(keys, with_result=True, timeout_s=timeout_s))
+        return pb.WaitResponse(tasks=map(wire.status_to_message, statuses))
 
     def Cancel(self, request: pb.CancelRequest, context: grpc.ServicerContext) -> pb.CancelResponse:
         check_count(request.keys, context)
@@ -115,6 +110,10 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         self._await_majority(left_s(context))
         if not context.is_active():
             raise Unavailable("nothing was changed: the client disconnected")
+
+
+def wait_s(request: pb.WaitRequest, context: CallContext) -> float:
+    return max(0.0, min(request.timeout_s, WAIT_SLICE_S, left_s(context)))
 
 
 @cache

@@ -138,7 +138,9 @@ class MemoryCluster(MemoryQueues):
         """Free an idempotency key for reuse, and return the key of the task that had it."""
         return self.tasks.free_unique(value)
 
-    def dead(self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float) -> DeadPage:
+    def dead(
+        self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float, newest: int = 0
+    ) -> DeadPage:
         return self._dead.page(chosen, with_arguments=with_arguments)
 
     def settle_dead(

@@ -108,8 +108,9 @@ async def dead(client: AsyncClient, params: QueryParams) -> Json:
     # A min-heap of the newest tasks, by time of death. The middle element is a counter that breaks ties.
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
-    looked = total = 0
-    async for page in client.dead(dead_filter(params), with_arguments=True):
+    looked = total = omitted = 0
+    async for page in client.dead(dead_filter(params), with_arguments=True, newest=SHOWN_MAX):
+        omitted += page.omitted
         for view in page.tasks:
             # An unreadable record has no key, so it is identified by `place`, its partition and offset.
             if (identity := view.key or view.place) in seen:
@@ -121,7 +122,7 @@ async def dead(client: AsyncClient, params: QueryParams) -> Json:
             break
     return {
         "tasks": [_dead_json(one) for _, _, one in sorted(heap, reverse=True)],
-        "count": len(seen),
+        "count": len(seen) + omitted,
         "looked": looked,
         "total": total,
     }

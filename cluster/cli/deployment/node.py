@@ -182,6 +182,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         guard=guard,
         submits_at=settings.submits_at,
         await_majority=running.await_majority,
+        when_finished=running.when_finished,
     )
     web = _web_server(settings, running, guard) if settings.probes else None
     try:

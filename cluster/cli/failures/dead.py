@@ -189,13 +189,15 @@ def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str
 
 
 def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
-    """Return the newest `limit` dead tasks and the total count. The topic is read from its oldest record."""
+    """Return the newest `limit` dead tasks and the total count."""
     # A min-heap of the newest tasks. The middle number breaks ties, so that tasks are never compared.
     heap: list[tuple[int, int, DeadView]] = []
     seen: set[int | str] = set()
+    omitted = 0
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
         bar = progress.add_task("searching", total=None)
-        for page in client.dead(selection):
+        for page in client.dead(selection, newest=limit):
+            omitted += page.omitted
             for task in page.tasks:
                 if (task.key or task.place) in seen:
                     continue
@@ -206,7 +208,7 @@ def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[Dea
                 else:
                     heappushpop(heap, entry)
             progress.update(bar, total=page.total, completed=page.looked)
-    return [task for _, _, task in sorted(heap, reverse=True)], len(seen)
+    return [task for _, _, task in sorted(heap, reverse=True)], len(seen) + omitted
 
 
 def _required_filter(

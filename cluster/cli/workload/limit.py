@@ -138,8 +138,10 @@ def purge(
     """
     if not yes and not json_output:
         typer.confirm(f"Cancel all tasks of {subject} that have not started?", abort=True)
+    queued = [one.waiting for one in client.queues().queues if subject == f"handler:{one.handler}"]
+    count = f" (about {queued[0]:,} were queued)" if queued else ""
     view = client.purge(subject, who=who)
-    _print_result(view, f"{subject} is purged: all of its tasks that had not started are cancelled", json_output)
+    _print_result(view, f"{subject} is purged: all of its tasks that had not started are cancelled{count}", json_output)
 
 
 def _limit_value(subject: str, text: str) -> int:

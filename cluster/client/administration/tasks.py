@@ -152,13 +152,14 @@ class TaskMethods(BlockingCalls):
         """
         return self._run(self._conversation.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
 
-    def dead(self, chosen: DeadFilter, *, with_arguments: bool = False) -> Iterator[DeadPage]:
+    def dead(self, chosen: DeadFilter, *, with_arguments: bool = False, newest: int = 0) -> Iterator[DeadPage]:
         """List the tasks in the dead-letter queue that have not been retried or discarded.
 
         Args:
             chosen: Which tasks to list; `DeadFilter()` selects all. Tasks selected by key or by place (partition and
                 offset in the dead-letter topic) are listed even if they have been retried or discarded.
             with_arguments: Include each task's encoded arguments.
+            newest: If not 0, only this many of the newest tasks are needed. The others may then just be counted.
 
         Yields:
             One `DeadPage` per request.
@@ -167,7 +168,7 @@ class TaskMethods(BlockingCalls):
             Refused: The filter is invalid.
         """
         return self._pages(
-            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s),
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest),
             "",
             lambda page: page.cursor,
         )

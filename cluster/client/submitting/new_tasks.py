@@ -14,11 +14,13 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
+from itertools import islice
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
+from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError
@@ -86,23 +88,23 @@ def new_task(
     Raises:
         Refused: The function is not a handler, the arguments cannot be serialized, or an option is invalid.
     """
-    name = handler_name(handler)
-    if isinstance(arguments, str | bytes):
-        raise Refused(
-            f"the arguments of {name!r} must be a list or a mapping, not {arguments[:40]!r}: write [{arguments[:40]!r}]"
-        )
-    args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
+    args, kwargs = _split(handler_name(handler), arguments)
     return call_task(handler, args, kwargs, unique=unique, unique_for_s=unique_for_s, **options)
 
 
 def new_tasks(
     handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
-) -> list[NewTask]:
+) -> Sequence[NewTask]:
     """Build one task per element of `arguments`.
 
     Raises `Refused` if several tasks would share a `unique` or `key` option, because only the first would run.
     """
-    tasks = [new_task(handler, one, **options) for one in arguments]
+    remaining = iter(arguments)
+    tasks: Sequence[NewTask] = [new_task(handler, first, **options) for first in islice(remaining, 1)]
+    if tasks:
+        name = tasks[0].handler
+        encoded = [tasks[0].arguments, *(_encode(name, *_split(name, one)) for one in remaining)]
+        tasks = SimilarTasks(tasks[0], encoded, [tasks[0].key] * len(encoded))
     if len(tasks) > 1 and (tasks[0].unique or tasks[0].key):
         option = "unique" if tasks[0].unique else "key"
         raise Refused(
@@ -166,15 +168,30 @@ def call_task(
         fields["unique_for_s"] = UNIQUE_FOR_MIN_S  # on the wire, 0 would mean the default window
     if type(key) is not int or not 0 <= key < 1 << 63:
         raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
-    try:
-        encoded = encode_for(handler, args, kwargs)
-    except PayloadError as error:
-        raise Refused(f"arguments of {handler!r}: {error}") from error
+    encoded = _encode(handler, args, kwargs)
     at_ms = 0 if at is None else wall_ms(at)
     task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, module=module, **fields)
     if task.guarantee:
         parse_guarantee(task.guarantee)  # called only to validate it
     return task
+
+
+def _split(name: str, arguments: Arguments) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Return the positional arguments and the keyword arguments."""
+    if type(arguments) is tuple:
+        return arguments, {}
+    if isinstance(arguments, str | bytes):
+        raise Refused(
+            f"the arguments of {name!r} must be a list or a mapping, not {arguments[:40]!r}: write [{arguments[:40]!r}]"
+        )
+    return ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
+
+
+def _encode(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+    try:
+        return encode_for(name, args, kwargs)
+    except PayloadError as error:
+        raise Refused(f"arguments of {name!r}: {error}") from error
 
 
 def _unknown_option_message(name: str) -> str:

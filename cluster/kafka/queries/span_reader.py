@@ -24,6 +24,8 @@ from quorate.cluster.values.log.topics import is_results_topic, reading_group
 BATCH_RECORDS_MAX = 2_000
 POLL_S = 0.1
 
+Batch = tuple[PartitionId, Sequence[Message], Span]  # the span is the one that the messages cover
+
 
 def span_consumer(kafka: KafkaAccess | str, *, group: str) -> Consumer:
     """Return a consumer for `read_spans`. `group` is used only to look up committed offsets, and is never joined."""
@@ -40,34 +42,40 @@ def span_consumer(kafka: KafkaAccess | str, *, group: str) -> Consumer:
     return Consumer(KafkaAccess.of(kafka).consumer(settings))
 
 
-def read_spans(
-    consumer: Consumer, spans: Mapping[PartitionId, Span], *, silence_s: float
-) -> Iterator[tuple[PartitionId, Sequence[Message], Span]]:
-    """Yield batches as (partition, messages, span covered), in offset order within each partition.
+class SpanReading:
+    """A read in progress, which takes over a `span_consumer`. `remaining` has the offsets that are still unread."""
 
-    Raises `Unavailable` if Kafka returns nothing for `silence_s`.
-    """
-    remaining = {partition: span for partition, span in spans.items() if span.first < span.stop}
-    if not remaining:
+    def __init__(self, consumer: Consumer, spans: Mapping[PartitionId, Span]) -> None:
+        self._consumer = consumer
+        self.remaining = {partition: span for partition, span in spans.items() if span.first < span.stop}
+        consumer.assign([TopicPartition(*partition, span.first) for partition, span in self.remaining.items()])
+
+    def poll(self, timeout_s: float) -> Iterator[Batch]:
+        """Yield the batches that have arrived, in offset order within each partition."""
+        first = self._consumer.poll(timeout_s)  # `consume` would wait for a full batch
+        messages = [] if first is None else [first, *self._consumer.consume(BATCH_RECORDS_MAX - 1, 0)]
+        for partition, batch in groupby(messages, partition_of_message):
+            if (span := self.remaining.get(partition)) is None:
+                continue
+            inside, stop = _within(batch, span)
+            yield partition, inside, Span(span.first, stop)
+            if stop < span.stop:
+                self.remaining[partition] = Span(stop, span.stop)
+            else:
+                del self.remaining[partition]
+                self._consumer.incremental_unassign([TopicPartition(*partition)])
+
+
+def read_spans(consumer: Consumer, spans: Mapping[PartitionId, Span], *, silence_s: float) -> Iterator[Batch]:
+    """Yield all batches of these spans. Raises `Unavailable` if Kafka returns nothing for `silence_s`."""
+    if all(span.first >= span.stop for span in spans.values()):
         return
-    consumer.assign([TopicPartition(*partition, span.first) for partition, span in remaining.items()])
-    received_at = time.monotonic()
+    reading, received_at = SpanReading(consumer, spans), time.monotonic()
     try:
-        while remaining:
-            first = consumer.poll(POLL_S)  # `consume` would wait for a full batch
-            messages = [] if first is None else [first, *consumer.consume(BATCH_RECORDS_MAX - 1, 0)]
-            for partition, batch in groupby(messages, _partition_of):
-                if partition not in remaining:
-                    continue
+        while remaining := reading.remaining:
+            for batch in reading.poll(POLL_S):
                 received_at = time.monotonic()
-                span = remaining[partition]
-                inside, stop = _within(batch, span)
-                yield partition, inside, Span(span.first, stop)
-                if stop < span.stop:
-                    remaining[partition] = Span(stop, span.stop)
-                else:
-                    del remaining[partition]
-                    consumer.incremental_unassign([TopicPartition(*partition)])
+                yield batch
             if remaining and time.monotonic() - received_at > silence_s:
                 raise Unavailable(
                     f"{len(remaining)} partitions of {next(iter(remaining))[0]} returned no records for {silence_s:g} s"
@@ -161,5 +169,5 @@ def _within(messages: Iterable[Message], span: Span) -> tuple[list[Message], int
     return inside, stop
 
 
-def _partition_of(message: Message) -> PartitionId:
+def partition_of_message(message: Message) -> PartitionId:
     return message.topic() or "", message.partition() or 0

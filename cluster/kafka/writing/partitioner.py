@@ -3,7 +3,8 @@
 The client library sends one request per partition, and a broker handles the requests of a connection in order. A small
 submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so
 consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner;
-idle nodes borrow from it. The other topics keep the groups that earlier versions expect.
+idle nodes borrow from it. They are as large in the results topic, whose index stores consecutive keys compactly. The
+other topics keep the groups that earlier versions expect.
 
 A key is the integer that identifies a task. A partition's owner is the node that reads it, and idle nodes borrow tasks
 from owners.
@@ -25,7 +26,7 @@ KEY_BYTES = 8
 
 def key_group_size(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
-    if topic.endswith(".tasks"):
+    if topic.endswith((".tasks", ".results")):
         return TASK_KEY_GROUP_SIZE
     # Earlier versions have a topic per lane (class of tasks), and spread the tasks of long lanes one by one.
     return 1 if any(lane in topic for lane in _LONG_LANES) else KEY_GROUP_SIZE

@@ -32,7 +32,8 @@ from quorate.cluster.values.log.topics import reading_group
 QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the wait for more records to batch, which triples the throughput under load
-PROMPT_LINGER_MS = 0.0  # for single submits: without the wait, a task starts in a third of the time
+PROMPT_LINGER_MS = 0.0  # for results and single submits: without the wait, a task starts in a third of the time
+PROMPT_REQUESTS_MAX = 4  # in flight to one broker; further records gather meanwhile, although they do not linger
 IDLE_S = 10.0  # an on-demand producer closes its client after this long without a send
 REFRESH_EVERY_S = 60.0  # for the partition counts, because partitions may be added manually
 METADATA_TIMEOUT_S = 1.0  # short, because the polling thread delivers no acknowledgments while it waits
@@ -100,6 +101,8 @@ class TaskProducer:
             "allow.auto.create.topics": False,  # a deleted topic would return with the broker's defaults
             "throttle_cb": problems.throttled,
         }
+        if not linger_ms:
+            properties["max.in.flight"] = PROMPT_REQUESTS_MAX
         access = KafkaAccess.of(kafka)
         self._config, self._name = access.client(properties | {"error_cb": Refusals(access, log_refusal)}), name
         if _batch_bytes is not None:
@@ -421,6 +424,7 @@ def whole_topics_consumer(
         "group.id": reading_group(topics[0]),
         "auto.offset.reset": "earliest",  # if records were deleted in the meantime
         "enable.auto.commit": False,
+        "fetch.queue.backoff.ms": 10,  # by default, fetching pauses for a second whenever the local queue is full
         "reconnect.backoff.max.ms": 1_000,
     }
     consumer = Consumer(KafkaAccess.of(kafka).consumer(properties))

@@ -28,7 +28,9 @@ class OutcomeApi:
 
     _components: ApiComponents
 
-    def dead(self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float) -> DeadPage:
+    def dead(
+        self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float, newest: int = 0
+    ) -> DeadPage:
         """List one page of the dead-letter queue.
 
         Tasks that were already retried or discarded are included only if the filter names their key or position.
@@ -39,6 +41,7 @@ class OutcomeApi:
             limit: Maximum number of tasks.
             with_arguments: Whether to include each task's arguments.
             timeout_s: Deadline in seconds.
+            newest: If not 0, only this many of the newest tasks are needed. The others may then just be counted.
 
         Returns:
             The tasks, and the cursor for the next page.
@@ -48,7 +51,7 @@ class OutcomeApi:
             Unavailable: The dead-letter queue could not be read in time.
         """
         return self._components.dead.page(
-            chosen, cursor=cursor, limit=limit, with_arguments=with_arguments, timeout_s=timeout_s
+            chosen, cursor=cursor, limit=limit, with_arguments=with_arguments, newest=newest, timeout_s=timeout_s
         )
 
     def settle_dead(

@@ -6,7 +6,7 @@ state that Raft replicates, issues the keys and records which tasks have finishe
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.values.task import Cancellation, NewTask, OutputView, Submitted, TaskCounts, TaskStatus
@@ -82,6 +82,16 @@ class TaskApi:
             The keys that were still unfinished at the deadline or when the node stopped. Empty if all tasks finished.
         """
         return self._components.tasks.wait(keys, timeout_s=timeout_s)
+
+    def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
+        """Return at once, and call `callback` when `wait` would return.
+
+        Args:
+            keys: The task keys.
+            timeout_s: Deadline in seconds.
+            callback: Runs once, possibly on the Raft thread, so it must neither block nor raise.
+        """
+        self._components.tasks.when_finished(keys, timeout_s, callback)
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Cancel tasks, so that no new attempt starts and running attempts are interrupted. Safe to repeat.

@@ -18,9 +18,11 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from heapq import merge
 from itertools import groupby
+from operator import attrgetter
 from typing import Protocol
 
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
@@ -33,6 +35,8 @@ from quorate.cluster.node.dead_letters.dead_search import (
     first_offsets,
     retry_of_dead,
 )
+from quorate.cluster.node.dead_letters.settled_dead import Unsettled
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, ToStore, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -48,7 +52,7 @@ from quorate.consensus import ConsensusError, KeyService
 _log = logging.getLogger(__name__)
 
 SCAN_S = 3.0  # the longest that one call scans
-PAGE_TASKS_MAX = 500
+PAGE_TASKS_MAX = 1000
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 CATCH_UP_S = 2.0
 # When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
@@ -62,14 +66,15 @@ class _ScanResult:
     cursor: str
     looked: int  # the number of records before `cursor`
     total: int  # the number of records in the topic
+    omitted: int = 0  # see `DeadPage`
 
 
 class DeadIndex(Protocol):
     """The part of `ResultReader` that indexes the dead-letter topic."""
 
     def is_settled(self, key: int, position_text: str) -> bool: ...
-    def unsettled_dead(self, keys_max: int) -> tuple[int, list[int]]: ...
-    def dead_positions(self, keys: Sequence[int]) -> dict[int, tuple[int, int] | None]: ...
+    def unsettled_dead(self, handler: str = "") -> Unsettled | None: ...
+    def dead_positions(self, keys: Sequence[int]) -> list[tuple[int, int]]: ...
     def has_read_all_dead(self, timeout_s: float) -> bool: ...
 
 
@@ -84,18 +89,23 @@ class DeadTasks:
         results: DeadIndex,
         submits: Submits,
         producer: TaskProducer,
+        others: OtherNodes,
     ) -> None:
-        self._kafka, self._topic = kafka, dead_topic(prefix)
+        self._kafka, self._topic, self._others = kafka, dead_topic(prefix), others
         self._ledger, self._results, self._submits, self._producer = ledger, results, submits, producer
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
     def page(
-        self, dead_filter: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float
+        self, dead_filter: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, newest: int, timeout_s: float
     ) -> DeadPage:
-        scan = self._scan(dead_filter, cursor, limit, timeout_s)
+        self._prepare(dead_filter, cursor, timeout_s)
+        scan = None if cursor else self._newest(dead_filter, newest, timeout_s)
+        scan = scan or self._scan(dead_filter, cursor, limit, timeout_s)
         views = [one.view if with_arguments else replace(one.view, arguments=None) for one in scan.found]
-        return DeadPage(tasks=tuple(views), cursor=scan.cursor, looked=scan.looked, total=scan.total)
+        return DeadPage(
+            tasks=tuple(views), cursor=scan.cursor, looked=scan.looked, total=scan.total, omitted=scan.omitted
+        )
 
     def settle(
         self, verb: str, dead_filter: DeadFilter, *, cursor: str, limit: int, who: str, timeout_s: float
@@ -110,6 +120,7 @@ class DeadTasks:
             raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
         bulk = BulkSettlement.from_cursor(cursor, int(time.time() * 1000))
+        self._prepare(dead_filter, bulk.position, timeout_s)
         scan = self._scan(dead_filter, bulk.position, limit, timeout_s, submitted_before_ms=bulk.started_ms)
         views = [
             SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
@@ -128,52 +139,76 @@ class DeadTasks:
     @property
     def counters(self) -> dict[str, int]:
         """`dead_open` is the number of dead tasks that were neither retried nor discarded."""
-        return {**self._counters, "dead_open": self._unsettled_count()}
+        count = self.unsettled_count()
+        return {**self._counters, "dead_open": self._others.directory().dead if count is None else count}
 
-    def _unsettled_count(self) -> int:
-        count, keys = self._results.unsettled_dead(COUNTED_KEYS_MAX)
-        return sum(map(self._is_dead, keys)) if count <= COUNTED_KEYS_MAX else count
+    def unsettled_count(self) -> int | None:
+        """Return the number of unsettled dead tasks, or None if this node has not read the dead-letter topic."""
+        if (unsettled := self._results.unsettled_dead()) is None:
+            return None
+        keys = unsettled.keys
+        return len(keys) if len(keys) > COUNTED_KEYS_MAX else self._count(keys, FINAL_FAILURES)
 
-    def _is_dead(self, key: int) -> bool:
+    def _count(self, keys: Iterable[int], outcomes: Sequence[str]) -> int:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
-        return self._ledger.outcome(key) in FINAL_FAILURES
+        return sum(self._ledger.outcome(key) in outcomes for key in keys)
 
-    def _scan(
-        self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
-    ) -> _ScanResult:
-        """Search the topic from `cursor` until the page is full or time is up. Raises `Refused`, `Unavailable`."""
+    def _search(self, dead_filter: DeadFilter, limit: int, submitted_before_ms: int | None = None) -> DeadSearch:
+        return DeadSearch(
+            query=dead_filter,
+            limit=limit,
+            outcome_of=lambda key: self._ledger.outcome(key) or "",
+            is_settled=self._results.is_settled,
+            submitted_before_ms=submitted_before_ms,
+        )
+
+    def _newest(self, dead_filter: DeadFilter, limit: int, timeout_s: float) -> _ScanResult | None:
+        """Read the topic backward. Return None if the index cannot count the matches, or one page is not enough."""
+        unsettled, outcome = self._results.unsettled_dead(dead_filter.handler), dead_filter.outcome
+        is_indexed = dead_filter == DeadFilter(handler=dead_filter.handler, outcome=outcome)
+        if unsettled is None or not is_indexed or not 0 < limit <= PAGE_TASKS_MAX:
+            return None
+        count = self._count(unsettled.keys, [outcome] if outcome else FINAL_FAILURES)
+        count += 0 if outcome else unsettled.invalid
+        search, until = self._search(dead_filter, min(limit, count)), time.monotonic() + min(SCAN_S, timeout_s / 4)
+        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+            records = merge(*map(topic.newest_first, topic.ends), key=attrgetter("stored_ms"), reverse=True)
+            while not search.is_full and (record := next(records, None)) is not None:
+                search.scan(record)
+                if search.size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
+                    return None
+            found = list(search.found.values())[::-1]
+            omitted = count - len(found) if search.is_full else 0
+            return _ScanResult(found=found, cursor="", looked=topic.total, total=topic.total, omitted=omitted)
+
+    def _prepare(self, dead_filter: DeadFilter, cursor: str, timeout_s: float) -> None:
+        """Validate a request, and catch up with the topic and the ledger. Raises `Refused`, `Unavailable`."""
         if dead_filter.outcome not in ("", *FINAL_FAILURES):
             raise Refused(f"unknown outcome {dead_filter.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
         if cursor and parse_place(cursor) is None:
             raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
-        positions = [place for text in dead_filter.places if (place := parse_place(text)) is not None]
-        if len(positions) < len(dead_filter.places):
+        if not all(map(parse_place, dead_filter.places)):
             raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
         if not self._results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
             raise Unavailable(
                 "this node has not finished reading the dead-letter queue: try again, or use another node"
             )
         self._catch_up_with_ledger(min(timeout_s, CATCH_UP_S))
+
+    def _scan(
+        self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
+    ) -> _ScanResult:
+        """Search the topic from `cursor` until the page is full or time is up. Raises `Unavailable`."""
         until = time.monotonic() + min(SCAN_S, timeout_s / 2)
-        search = DeadSearch(
-            query=dead_filter,
-            limit=max(1, min(limit, PAGE_TASKS_MAX)),
-            outcome_of=lambda key: self._ledger.outcome(key) or "",
-            is_settled=self._results.is_settled,
-            submitted_before_ms=submitted_before_ms,
-        )
+        search = self._search(dead_filter, max(1, min(limit, PAGE_TASKS_MAX)), submitted_before_ms)
         # If the filter names keys or places, start at their known offsets instead of reading everything.
-        start_offsets = (
-            first_offsets(self._results.dead_positions(dead_filter.keys), positions) if search.names_records else None
-        )
-        size_bytes, match_count = 0, 0
+        named = [*self._results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
+        start_offsets = first_offsets(named) if search.names_records else None
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             next_cursor = ""
             for record in topic.records(cursor, start_offsets):
                 search.scan(record)
-                if len(search.found) > match_count:  # this record matched
-                    match_count, size_bytes = len(search.found), size_bytes + len(record.value)
-                if search.is_full or size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
+                if search.is_full or search.size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
                     next_cursor = f"{record.partition}:{record.offset + 1}"
                     break
             return _ScanResult(

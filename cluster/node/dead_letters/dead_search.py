@@ -15,7 +15,7 @@ dead or abandoned.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 
 from quorate.cluster.values.errors import RecordError
@@ -84,6 +84,7 @@ class DeadSearch:
         submitted_before_ms: Tasks submitted at or after this time are skipped, unless the query names them. A bulk
             retry passes its start time, so that it does not pick up its own retries if they fail again.
         found: The matches so far, by key, or by place if they have no key.
+        size_bytes: The size of their records.
     """
 
     query: DeadFilter
@@ -92,6 +93,7 @@ class DeadSearch:
     is_settled: Callable[[int, str], bool]
     submitted_before_ms: int | None = None
     found: dict[int | str, FoundDead] = field(default_factory=dict)
+    size_bytes: int = 0
 
     @property
     def is_full(self) -> bool:
@@ -104,6 +106,8 @@ class DeadSearch:
 
     def scan(self, record: StoredRecord) -> None:
         """Examine the next record of the topic."""
+        if self.query.keys and not self.query.places and _key_or_zero(record) not in self.query.keys:
+            return
         match decode_dead(record.value):
             case Settlement() as settlement:
                 self._apply_settlement(record, settlement)
@@ -121,7 +125,7 @@ class DeadSearch:
     def _add_if_matching(self, record: StoredRecord, dead: DeadRecord) -> None:
         """Add a dead record to `found` if it passes every filter."""
         query = self.query
-        key, envelope = _decode_task(record, dead)
+        key, envelope = decode_task(record.key, dead)
         if self.names_records and key not in query.keys and record.place not in query.places:
             return
         if record.stored_ms < query.since_ms or query.error.casefold() not in dead.reason.casefold():
@@ -145,6 +149,7 @@ class DeadSearch:
         view = replace(
             _view(key, record, dead, envelope), outcome=outcome, settled=SETTLED_PLACEHOLDER if is_settled else ""
         )
+        self.size_bytes += len(record.value)
         priority = dead.topic.rpartition(".")[2]
         self.found[identity] = FoundDead(
             view=view,
@@ -152,11 +157,6 @@ class DeadSearch:
             priority=priority if priority in PRIORITIES else DEFAULT_PRIORITY,
             partition=record.partition,
         )
-
-
-def task_key_of(key: bytes, dead: DeadRecord) -> int:
-    """Return the task key of a dead record, or 0 if the record is not a task."""
-    return _decode_task(StoredRecord(0, 0, 0, key, b""), dead)[0]
 
 
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
@@ -177,21 +177,9 @@ def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
     )
 
 
-def first_offsets(
-    key_positions: Mapping[int, tuple[int, int] | None], named_positions: list[tuple[int, int]]
-) -> dict[int, int] | None:
-    """Return the offset at which to start the search in each partition, or None if all records must be searched.
-
-    A position is a (partition, offset) pair. `key_positions` has the position of each key that the query names, or None
-    if it is unknown. `named_positions` are the places that the query names, parsed.
-    """
-    first: dict[int, int] = {}
-    for position in (*key_positions.values(), *named_positions):
-        if position is None:
-            return None
-        partition, offset = position
-        first[partition] = min(first.get(partition, offset), offset)
-    return first
+def first_offsets(positions: Iterable[tuple[int, int]]) -> dict[int, int]:
+    """Return the lowest offset of each partition among these (partition, offset) pairs."""
+    return dict(sorted(positions, reverse=True))
 
 
 def _key_or_zero(record: StoredRecord) -> int:
@@ -201,10 +189,10 @@ def _key_or_zero(record: StoredRecord) -> int:
         return 0
 
 
-def _decode_task(record: StoredRecord, dead: DeadRecord) -> tuple[int, Envelope | None]:
+def decode_task(key: bytes, dead: DeadRecord) -> tuple[int, Envelope | None]:
     """Return the key and envelope of a dead record, or `(0, None)` if it is not a task."""
     try:
-        return decode_key(record.key), decode_envelope(dead.value)
+        return decode_key(key), decode_envelope(dead.value)
     except RecordError:
         return 0, None
 

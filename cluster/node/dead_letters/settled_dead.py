@@ -8,50 +8,56 @@ A *key* is a task's integer ID. A record that is not a valid task has none, and 
 
 from __future__ import annotations
 
+from collections import defaultdict
+from typing import NamedTuple
+
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dead_letters.dead_search import task_key_of
+from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement
 
-PLACES_MAX = 100_000  # settled records that are not tasks; beyond this, an old one may be listed again
+PLACES_MAX = 100_000  # records that are not tasks; beyond this, an old one that is settled may be listed again
+
+
+class Unsettled(NamedTuple):
+    """The keys with an unsettled record, of which a few may have succeeded later, and the number of invalid records."""
+
+    keys: BitMap64
+    invalid: int
 
 
 class SettledDead:
-    """The dead and the settled keys. Not thread-safe."""
+    """The dead and the settled keys. Records may be added in any order. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._dead = BitMap64()
+        self._dead: defaultdict[str, BitMap64] = defaultdict(BitMap64)  # by handler
         self._settled = BitMap64()
-        self._places: dict[str, None] = {}
+        self._places: dict[str, bool] = {}  # whether each is settled
 
-    def add(self, key: bytes, one: DeadRecord | Settlement) -> None:
-        """Apply the next record of the dead-letter topic. `key` is its Kafka key."""
-        if len(key) > 8:
-            key = b""  # too long for a task key
-        match one:
-            case DeadRecord():
-                if task_key := task_key_of(key, one):
-                    self._dead.add(task_key)
-            case Settlement(place=place):
-                # The settlement may be read first: a node of 0.3.0 can write it to another partition than the record.
-                if number := int.from_bytes(key, "big"):
-                    self._settled.add(number)
-                    return
-                self._places[place] = None
-                if len(self._places) > PLACES_MAX:
-                    del self._places[next(iter(self._places))]
-
-    def knows(self, key: int) -> bool:
-        """Return whether the dead-letter topic has a record of this key, settled or not."""
-        return key in self._dead
+    def add(self, key: bytes, one: DeadRecord | Settlement, place: str) -> bool:
+        """Apply a record of the dead-letter topic with this Kafka key, and return whether it is a dead task."""
+        if isinstance(one, DeadRecord):
+            task_key, envelope = decode_task(key, one)
+            if envelope is not None:
+                self._dead[envelope.handler].add(task_key)
+                return True
+            self._places.setdefault(place, False)
+        elif len(key) <= 8 and (number := int.from_bytes(key, "big")):
+            self._settled.add(number)
+        else:
+            self._places[one.place] = True
+        if len(self._places) > PLACES_MAX:
+            del self._places[next(iter(self._places))]
+        return False
 
     def has(self, key: int, place: str) -> bool:
         """Return whether a record is settled. One that is not a task has key 0 and is identified by `place`."""
-        return key in self._settled if key else place in self._places
+        return key in self._settled if key else self._places.get(place, False)
 
-    def unsettled_count(self) -> int:
-        """Return the number of tasks with an unsettled dead record. A few of them may have succeeded later."""
-        return self._dead.difference_cardinality(self._settled)
-
-    def unsettled_keys(self) -> list[int]:
-        return list(self._dead - self._settled)
+    def unsettled(self, handler: str = "") -> Unsettled:
+        """Return the unsettled records of a handler, or all of them."""
+        keys = BitMap64()
+        for name, dead in self._dead.items():
+            if handler in ("", name):
+                keys |= dead
+        return Unsettled(keys - self._settled, 0 if handler else len(self._places) - sum(self._places.values()))

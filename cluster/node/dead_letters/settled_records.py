@@ -12,7 +12,7 @@ from collections.abc import Callable
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
-from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, task_key_of
+from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, decode_task
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.log.records import StoredRecord
@@ -71,7 +71,7 @@ class SettledRecords:
         decoded = decode_dead(record.value)
         if not isinstance(decoded, DeadRecord):  # the topic also has a record of each retry or discard
             return False
-        key = task_key_of(record.key, decoded)  # the task's key, or 0 if the record is not a task
+        key, _ = decode_task(record.key, decoded)  # the task's key, or 0 if the record is not a task
         # A task that ran again and succeeded needs no operator, although it has a dead-letter record.
         is_still_dead = not key or self._outcome_of(key) in FINAL_FAILURES
         return is_still_dead and not self._is_settled(key, record.place)

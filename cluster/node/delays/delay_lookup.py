@@ -5,7 +5,7 @@ If there are too many records to read in time, the answer is marked as incomplet
 
 Two things make later lookups cheaper. A cache has the due times that were found. An index remembers which offset ranges
 (*spans*) contain which keys, so a scan reads only the spans with its keys and the records that are new. Both are
-dropped a minute after the last lookup.
+dropped a minute after the last lookup. While many tasks are delayed, `DelayIndexer` keeps the index current.
 
 A scan skips records that have been *replaced*. When an operator runs a delayed task early, a copy that is due now is
 stored, but Kafka cannot delete the old record. Instead, the old record's *replacement ID*, a string derived from its
@@ -42,6 +42,7 @@ from quorate.consensus import KeyService
 
 FIND_S = 3.0  # the time limit of one lookup; less than a client's timeout for one node
 IDLE_TIMEOUT_S = 60.0
+INDEX_S = 1.0
 CACHE_KEYS_MAX = 50_000  # large enough that concurrent lookups do not evict one another's results
 TRACEBACKS_CHARACTERS_MAX = 32 << 20  # the total length of the cached tracebacks
 
@@ -132,6 +133,12 @@ class DelayLookup:
             return found, self._scan(set(keys), keep_latest, deadline)
         finally:
             self._read_lock.release()
+
+    def index_new_records(self) -> bool:
+        """Extend the index for up to `INDEX_S`, and return whether it is complete."""
+        with self._read_lock:
+            self._follow_topics()
+            return self._scan({0}, lambda _key, _record: False, time.monotonic() + INDEX_S)  # no task has the key 0
 
     def close_if_idle(self) -> None:
         """Drop the cache and close the Kafka clients if there was no recent lookup. Call this periodically."""

@@ -15,7 +15,7 @@ Both facts are looked up in the *ledger*, the state that Raft replicates, throug
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import NamedTuple
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords, Record
@@ -87,6 +87,12 @@ class DelayedTasks:
 
         scan = self._scan(collect, timeout_s)
         return collector.page(is_complete=scan.is_complete)
+
+    def batches(self) -> Generator[dict[int, Envelope]]:
+        """Yield all tasks that are not due, by key. Raises `Unavailable`."""
+        with OpenRecords(self._kafka, self._topics, group=self._group, timeout_s=SCAN_S) as tiers:
+            for records in tiers.read():
+                yield {one.key: one.envelope for one in self._waiting_tasks(records)}
 
     def _scan(self, on_tasks: Callable[[Sequence[_DelayedTask]], None], timeout_s: float) -> _ScanResult:
         """Pass the tasks that are not due to `on_tasks` in batches, until all are read or a limit is reached."""

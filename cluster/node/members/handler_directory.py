@@ -21,12 +21,14 @@ class HandlerDirectory:
         modules: By handler, the modules that define it.
         absent: Handlers of remote workers that have not connected since their node restarted.
         has_waiters: Whether a caller has recently waited on another node for a task to finish.
+        dead: The highest number of unsettled dead tasks that another node reports.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
     modules: Mapping[str, Collection[str]] = field(default_factory=dict)
     absent: Collection[str] = ()
     has_waiters: bool = False
+    dead: int = 0
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
@@ -38,7 +40,8 @@ class HandlerDirectory:
                 versions.setdefault(handler, set()).add(news.parameters.get(handler))
                 modules.setdefault(handler, set()).add(news.modules.get(handler, ""))
         absent = {handler for news in others for handler in news.absent}
-        return cls(versions, modules, absent, any(news.has_waiters for news in others))
+        dead = max((news.dead for news in others), default=0)
+        return cls(versions, modules, absent, any(news.has_waiters for news in others), dead)
 
     @property
     def handlers(self) -> Collection[str]:

@@ -52,6 +52,7 @@ class NodeNews:
         max_rate: The declared rate limits, by handler, in starts per second.
         index: A summary of the node's index of the unfinished tasks in its Kafka partitions.
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
+        dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
     """
 
@@ -71,6 +72,7 @@ class NodeNews:
     max_rate: Mapping[str, float] = field(default_factory=dict)
     index: IndexSummary = field(default_factory=IndexSummary)
     delayed: int | None = None
+    dead: int = 0
     has_waiters: bool = False
 
 
@@ -97,6 +99,7 @@ def encode_news(news: NodeNews) -> bytes:
         "max_rate": dict(list(news.max_rate.items())[:HANDLERS_MAX]),
         "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
         "delayed": news.delayed,
+        "dead": news.dead,
         "in_hand": list(news.in_flight[:KEYS_MAX]),
         "progress": [
             [key, one.done, one.total, one.note[:NOTE_CHARACTERS_MAX]]
@@ -157,6 +160,7 @@ def decode_news(status: bytes) -> NodeNews:
             max_rate={str(name): float(rate) for name, rate in data.get("max_rate", {}).items()},
             index=_decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0))),
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
+            dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={

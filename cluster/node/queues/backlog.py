@@ -53,7 +53,7 @@ class Backlog:
         self._latest: tuple[ClusterBacklog, Sequence[NodeNews]] = ClusterBacklog(), ()
         self._counter = BacklogCounter(lane_for, lambda name: name in local_handlers or others.directory().has(name))
         # The last reported number of delayed tasks, and when it was seen. It is kept during a change of leader.
-        self._delayed, self._delayed_at_ms = 0, 0
+        self.delayed, self._delayed_at_ms = 0, 0
 
     def count(self, statuses: Sequence[NodeNews]) -> None:
         """Count the backlog from the statuses of all nodes, including this one.
@@ -63,12 +63,12 @@ class Backlog:
         now_ms = int(time.time() * 1000)
         delayed = next((status.delayed for status in statuses if status.delayed is not None), None)
         if delayed is not None:
-            self._delayed, self._delayed_at_ms = delayed, now_ms
+            self.delayed, self._delayed_at_ms = delayed, now_ms
         backlog = self._counter.count(
             [NodeLoad(summary=status.index, lanes=status.lanes, run_s=status.run_s) for status in statuses],
             partitions=self._partition_count(),
             paused=self._limits.rules().paused,
-            delayed=self._delayed,
+            delayed=self.delayed,
             now_ms=now_ms,
         )
         # The count is only as recent as the older of its two parts: the partitions and the delayed tasks.

@@ -1,4 +1,4 @@
-"""Reads chunks of the results topic from Kafka, and keeps the latest ones.
+"""Reads chunks of the results topic or the dead-letter topic from Kafka, and keeps the latest ones.
 
 A caller that collects the results of a group asks for neighboring keys, so each chunk is read only once.
 """
@@ -8,13 +8,13 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.span_reader import read_whole_spans, span_consumer
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES
-from quorate.cluster.node.results.result_index import BoundedCache, Span
+from quorate.cluster.node.results.result_index import Span
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log import records
@@ -36,20 +36,31 @@ Chunk = dict[int, StoredResult]  # by key
 
 
 class ResultChunks:
-    """Thread-safe. One caller reads from Kafka at a time, which bounds the cost."""
+    """Thread-safe. One caller reads from Kafka at a time, which bounds the cost. `accepts` filters by value."""
 
-    def __init__(self, kafka: KafkaAccess | str, topic: str) -> None:
-        self._topic = topic
+    def __init__(self, kafka: KafkaAccess | str, topic: str, accepts: Callable[[bytes], bool] = lambda _: True) -> None:
+        self._topic, self._accepts = topic, accepts
         self._consumer = SharedConsumer(lambda: span_consumer(kafka, group=reading_group(topic)))
-        self._cache, self._lock = _new_cache(), threading.Lock()
+        self._cache: dict[Span, tuple[Chunk, int]] = {}  # each with its size, the newest last
+        self._lock = threading.Lock()
         self.close, self.close_if_idle = self._consumer.close, self._consumer.close_if_idle
+
+    def newest(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, StoredResult | None]:
+        """Return each key's newest record in its spans, or None if it was deleted. Omit the keys not read in time."""
+        unread = {span for spans in wanted.values() for span in spans}
+        newest: dict[int, StoredResult] = {}
+        for span, chunk in self.read(frozenset(unread), timeout_s):
+            unread.remove(span)
+            for key in chunk.keys() & wanted.keys():
+                newest[key] = max(chunk[key], newest.get(key, chunk[key]))
+        return {key: newest.get(key) for key, spans in wanted.items() if unread.isdisjoint(spans)}
 
     def read(self, spans: Set[Span], timeout_s: float) -> Iterator[tuple[Span, Chunk]]:
         """Yield the chunks that could be read in time."""
         deadline = time.monotonic() + timeout_s
         with self._lock:
             cache = self._cache  # if `forget` replaces it meanwhile, this call's chunks must not reach the new one
-            cached = {span: chunk for span in spans if (chunk := cache.get(span)) is not None}
+            cached = {span: cache[span][0] for span in spans if span in cache}
         missing = sorted(spans - cached.keys(), key=lambda span: span.first)
         yield from cached.items()
         while missing and (left_s := deadline - time.monotonic()) > 0:
@@ -62,13 +73,15 @@ class ResultChunks:
                 return
             with self._lock:
                 for span, chunk in chunks.items():
-                    cache.put(span, chunk)
+                    cache[span] = chunk, sum(len(each.value) for each in chunk.values())
+                while len(cache) > CHUNKS_MAX or sum(size for _, size in cache.values()) > CHUNKS_BYTES_MAX:
+                    del cache[next(iter(cache))]
             yield from chunks.items()
 
     def forget(self) -> None:
         """Start afresh, because the topic was replaced."""
         self._consumer.renew()
-        self._cache = _new_cache()
+        self._cache = {}
 
     def _fetch(self, by_partition: dict[int, Span], timeout_s: float) -> dict[Span, Chunk]:
         ranges = {number: records.Span(first, stop) for number, first, stop in by_partition.values()}
@@ -76,13 +89,7 @@ class ResultChunks:
             by_partition[number]: {
                 int.from_bytes(key, "big"): StoredResult(message.timestamp()[1], message.value() or b"")
                 for message in messages
-                if len(key := message.key() or b"") == KEY_BYTES
+                if len(key := message.key() or b"") == KEY_BYTES and self._accepts(message.value() or b"")
             }
             for number, messages in read_whole_spans(self._consumer, self._topic, ranges, timeout_s).items()
         }
-
-
-def _new_cache() -> BoundedCache[Chunk]:
-    return BoundedCache(
-        lambda chunk: sum(len(each.value) for each in chunk.values()), items_max=CHUNKS_MAX, bytes_max=CHUNKS_BYTES_MAX
-    )

@@ -1,24 +1,22 @@
 """A node's in-memory index of task results, which says for each task where its result is, or that it has expired.
 
-Results are records in a Kafka topic, and are available for `ttl_s`. Each belongs to a *key*, the task's integer ID. The
-index caches the newest values. For the older ones, it remembers only which *chunk* (a short range of offsets) contains
-the key. That costs a few bytes per key, and the caller reads the chunk from Kafka.
+Results are records in a Kafka topic, and are available for `ttl_s`. The index caches the newest values. For the older
+ones, it remembers only which *chunk* (a short range of offsets) contains the key, and the caller reads that chunk from
+Kafka. Dead-letter records are indexed in the same way.
 
 A task that returns None stores no result. So if a task has finished, the whole topic has been indexed, and the index
 does not have the key, the caller concludes that the result is None. An expired result must never be mistaken for that,
-so the index keeps the expired keys in a bitmap, and reports them as *gone*.
-
-A node that starts later cannot rebuild that bitmap, because Kafka has deleted the records. Nodes therefore periodically
-write their *floor* to the topic: a key above all keys whose results are gone. The new node passes such a floor to
-`assume_gone_below`, and then reports every missing result below it as gone.
+so the index remembers every key that ever had a result, and reports the expired ones as *gone*. For the results that
+Kafka deleted before the node could read them, see `floors.py`.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, TypeVar
+from heapq import heapify, heappop, heappush
+from itertools import chain
+from typing import Any, NamedTuple
 
 from pyroaring import BitMap64
 
@@ -26,11 +24,11 @@ VALUES_MAX = 100_000
 VALUES_BYTES_MAX = 64 * 1024 * 1024
 CHUNK_RECORDS = 1_000  # a lookup reads a whole chunk, which takes tens of milliseconds
 CHUNK_BYTES = 2 * 1024 * 1024  # keeps that time short for large results
-RECORDS_MAX = 10_000_000  # at about 3 bytes each; beyond this, the oldest results expire early
+EXPIRED_KEYS_MAX = 1 << 28  # at one bit each; further below the floor, every missing result counts as gone
 SLACK_MIN_S = 600.0  # see `slack_s`
 CHUNKS_PER_SLACK = 8  # a chunk expires as a whole, so its records may span at most `slack_s` divided by this
 
-Item = TypeVar("Item")
+Entry = tuple[int, int, int, bytes]  # a record's offset, timestamp, task key and value
 
 
 def slack_s(ttl_s: float) -> float:
@@ -49,8 +47,7 @@ class Span(NamedTuple):
 class Found(NamedTuple):
     """The result of a lookup.
 
-    `spans` are the ranges to read, newest first, if the value is not cached. `is_gone` means that the result has
-    expired or may have.
+    `spans` are the ranges to read if the value is not cached. `is_gone` means that the result has expired or may have.
     """
 
     value: bytes | None = None
@@ -58,54 +55,17 @@ class Found(NamedTuple):
     is_gone: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, order=True)
 class _Chunk:
-    """A closed range of records, with the keys that have a result in it."""
+    """The offsets `[first, stop)` of a partition, with the keys that have a result there. The oldest sorts first."""
 
-    span: Span
     newest_ms: int
-    keys: BitMap64
-
-
-@dataclass(slots=True)
-class _OpenChunk:
-    """The chunk of a partition to which records are still added. It covers the offsets `[first, stop)`."""
-
+    partition: int
     first: int
-    oldest_ms: int
-    newest_ms: int = 0
-    stop: int = 0
+    stop: int
+    keys: BitMap64 = field(compare=False)
+    oldest_ms: int = 0
     size_bytes: int = 0
-    keys: BitMap64 = field(default_factory=BitMap64)
-
-
-class BoundedCache(Generic[Item]):
-    """The newest items by key, bounded in number and in bytes."""
-
-    def __init__(self, size_of: Callable[[Item], int], *, items_max: int, bytes_max: int) -> None:
-        self._size_of, self._items_max, self._bytes_max = size_of, items_max, bytes_max
-        self._items: OrderedDict[Hashable, Item] = OrderedDict()
-        self._bytes = 0
-
-    def __len__(self) -> int:
-        return len(self._items)
-
-    def get(self, key: Hashable) -> Item | None:
-        return self._items.get(key)
-
-    def put(self, key: Hashable, item: Item) -> None:
-        if (old := self._items.pop(key, None)) is not None:
-            self._bytes -= self._size_of(old)
-        self._items[key] = item
-        self._bytes += self._size_of(item)
-        while len(self._items) > self._items_max or self._bytes > self._bytes_max:
-            self.drop_oldest()
-
-    def oldest(self) -> Item | None:
-        return next(iter(self._items.values()), None)
-
-    def drop_oldest(self) -> None:
-        self._bytes -= self._size_of(self._items.popitem(last=False)[1])
 
 
 class ResultIndex:
@@ -114,47 +74,51 @@ class ResultIndex:
     In its methods, `now_ms` is this node's wall clock, and `at_ms` is that of the node that stored the result.
     """
 
-    def __init__(self, ttl_s: float, *, chunk_records: int = CHUNK_RECORDS, records_max: int = RECORDS_MAX) -> None:
+    def __init__(self, ttl_s: float, *, chunk_records: int = CHUNK_RECORDS) -> None:
         self._ttl_ms, self._chunk_duration_ms = int(ttl_s * 1000), int(slack_s(ttl_s) * 1000) // CHUNKS_PER_SLACK
-        self._chunk_records, self._records_max = chunk_records, records_max
-        # The cached values, each with the time at which it was stored.
-        self._values: BoundedCache[tuple[int, bytes]] = BoundedCache(
-            lambda item: len(item[1]), items_max=VALUES_MAX, bytes_max=VALUES_BYTES_MAX
-        )
-        self._open: dict[int, _OpenChunk] = {}  # by partition
-        self._chunks: deque[_Chunk] = deque()  # in the order in which they were closed
-        self._record_count = 0
-        self._gone_keys = BitMap64()
+        self._chunk_records = chunk_records
+        # The cache has two generations. When the newer one is half full, it replaces the older one.
+        self._newer: dict[int, Entry] = {}
+        self._older: dict[int, Entry] = {}
+        self._newer_bytes = 0
+        self._open: dict[tuple[int, bool], _Chunk] = {}  # those that still grow, by partition and `is_backlog`
+        self._closed: list[_Chunk] = []  # a heap
+        self._keys = BitMap64()  # those that have or had a result
         self._assumed_gone_below = 0
         self.floor = 0
 
     def __len__(self) -> int:
         """Return the number of indexed records."""
-        return self._record_count
+        return sum(len(chunk.keys) for chunk in self._chunks())
 
     def has_expired(self, at_ms: int, now_ms: int) -> bool:
         return at_ms + self._ttl_ms <= now_ms
 
-    def add(self, partition: int, offset: int, at_ms: int, key: int, value: bytes, now_ms: int) -> None:
-        """Index a result record. The records of a partition must be passed in order."""
-        if self.has_expired(at_ms, now_ms):
-            self._mark_gone(BitMap64([key]))
-            return
-        self._values.put(key, (at_ms, value))
-        chunk = self._open.get(partition)
-        if chunk is not None and at_ms - chunk.oldest_ms > self._chunk_duration_ms:
-            self._close(partition)
-            chunk = None
-        if chunk is None:
-            chunk = self._open[partition] = _OpenChunk(offset, at_ms)
-        self._record_count += key not in chunk.keys  # a task that ran twice has two records
-        chunk.keys.add(key)
-        chunk.stop, chunk.newest_ms = offset + 1, max(chunk.newest_ms, at_ms)
-        chunk.size_bytes += len(value)
-        if len(chunk.keys) >= self._chunk_records or chunk.size_bytes >= CHUNK_BYTES:
-            self._close(partition)
-            while self._record_count > self._records_max:
-                self._drop_chunk()
+    def add(self, partition: int, entries: Sequence[Entry], now_ms: int, *, is_backlog: bool = False) -> None:
+        """Index the next records of a partition, or of its backlog, whose values are not cached."""
+        stream, expired_ms = (partition, is_backlog), now_ms - self._ttl_ms
+        chunk = self._open.get(stream)
+        for offset, at_ms, key, value in entries:
+            if at_ms <= expired_ms:
+                self.floor = max(self.floor, key + 1)
+                continue
+            if (
+                chunk is None
+                or offset - chunk.first >= self._chunk_records
+                or chunk.size_bytes >= CHUNK_BYTES
+                or at_ms - chunk.oldest_ms > self._chunk_duration_ms
+            ):
+                self._close(stream)
+                chunk = self._open[stream] = _Chunk(at_ms, partition, offset, offset, BitMap64(), at_ms)
+            chunk.keys.add(key)
+            chunk.stop = offset + 1
+            chunk.size_bytes += len(value)
+            if at_ms > chunk.newest_ms:
+                chunk.newest_ms = at_ms
+        by_key = {entry[2]: entry for entry in entries}
+        self._keys.update(list(by_key))
+        if not is_backlog:
+            self._cache(by_key)
 
     def assume_gone_below(self, floor: int) -> None:
         """Record that results of keys below `floor` may have been deleted before this node could read them."""
@@ -163,60 +127,81 @@ class ResultIndex:
 
     def forget_offsets(self) -> None:
         """Treat the results that are not cached as gone, because their topic was replaced."""
-        for partition in list(self._open):
-            self._close(partition)
-        while self._chunks:
-            self._drop_chunk()
+        self.floor = max([self.floor, *(chunk.keys.max() + 1 for chunk in self._chunks())])
+        self._open, self._closed = {}, []
 
     def find(self, keys: Iterable[int], now_ms: int) -> dict[int, Found]:
         """Return each key's cached result, or where to read it, or whether it is gone."""
         found: dict[int, Found] = {}
-        uncached: dict[int, tuple[Span, ...]] = {}
+        uncached: list[int] = []
         for key in keys:
-            if (cached := self._values.get(key)) is None:
-                uncached[key] = ()
+            if (cached := self._newer.get(key) or self._older.get(key)) is not None:
+                found[key] = self.unless_expired(cached[1], cached[3], now_ms)
+            elif key in self._keys or key < self._assumed_gone_below:
+                found[key] = Found(is_gone=True)  # unless a chunk has it
+                uncached.append(key)
             else:
-                found[key] = self.unless_expired(*cached, now_ms)
-        if uncached:
-            for span, in_span in self._spans(BitMap64(uncached)):
-                for key in in_span:
-                    uncached[key] += (span,)
-        for key, spans in uncached.items():
-            is_gone = not spans and (key in self._gone_keys or key < self._assumed_gone_below)
-            found[key] = Found(spans=spans, is_gone=is_gone)
+                found[key] = Found()
+        return found | {key: Found(spans=spans) for key, spans in self.spans(uncached).items()}
+
+    def spans(self, keys: Sequence[int]) -> dict[int, tuple[Span, ...]]:
+        """Return the spans of those keys that are in a chunk."""
+        found: dict[int, tuple[Span, ...]] = {}
+        if keys:
+            wanted = BitMap64(keys)
+            for chunk in self._chunks():
+                if wanted.intersect(chunk.keys):
+                    span = Span(chunk.partition, chunk.first, chunk.stop)
+                    found |= {key: (*found.get(key, ()), span) for key in wanted & chunk.keys}
         return found
 
     def unless_expired(self, at_ms: int, value: bytes, now_ms: int) -> Found:
         return Found(is_gone=True) if self.has_expired(at_ms, now_ms) else Found(value)
 
     def expire(self, now_ms: int) -> None:
-        """Drop the cached values and the chunks that have expired."""
-        while (oldest := self._values.oldest()) is not None and self.has_expired(oldest[0], now_ms):
-            self._values.drop_oldest()
-        for partition, chunk in list(self._open.items()):
+        """Drop the chunks that have expired."""
+        for stream, chunk in list(self._open.items()):
             if self.has_expired(chunk.newest_ms, now_ms):
-                self._close(partition)
-        while self._chunks and self.has_expired(self._chunks[0].newest_ms, now_ms):
-            self._drop_chunk()
+                self._close(stream)
+        while self._closed and self.has_expired(self._closed[0].newest_ms, now_ms):
+            self.floor = max(self.floor, heappop(self._closed).keys.max() + 1)
+        if (horizon := self.floor - EXPIRED_KEYS_MAX) > 0:
+            self.assume_gone_below(horizon)
+            self._keys.remove_range(0, horizon)
 
-    def _spans(self, keys: BitMap64) -> Iterator[tuple[Span, BitMap64]]:
-        """Yield the spans of chunks, newest first, each with those of `keys` that it contains."""
-        for partition, chunk in self._open.items():
-            yield Span(partition, chunk.first, chunk.stop), keys & chunk.keys
-        for closed in reversed(self._chunks):
-            if keys.intersect(closed.keys):
-                yield closed.span, keys & closed.keys
+    def state(self) -> list[Any]:
+        """Return everything except the cached values, as lists, integers and bytes."""
+        chunks = [(one.newest_ms, one.partition, one.first, one.stop, one.keys.serialize()) for one in self._chunks()]
+        return [self.floor, self._assumed_gone_below, _compact(self._keys).serialize(), chunks]
 
-    def _close(self, partition: int) -> None:
-        chunk = self._open.pop(partition)
-        span = Span(partition, chunk.first, chunk.stop)
-        self._chunks.append(_Chunk(span, chunk.newest_ms, chunk.keys.copy()))  # the copy has no spare capacity
+    def restore(self, state: Sequence[Any]) -> None:
+        """Fill an empty index from the `state` of one with the same TTL."""
+        self.floor, self._assumed_gone_below, all_keys, chunks = state
+        self._keys = BitMap64.deserialize(all_keys)
+        closed = [
+            _Chunk(newest_ms, partition, first, stop, BitMap64.deserialize(keys))
+            for newest_ms, partition, first, stop, keys in chunks
+        ]
+        heapify(closed)
+        self._closed = closed
 
-    def _drop_chunk(self) -> None:
-        chunk = self._chunks.popleft()
-        self._record_count -= len(chunk.keys)
-        self._mark_gone(chunk.keys)
+    def _chunks(self) -> Iterable[_Chunk]:
+        return chain(self._open.values(), self._closed)
 
-    def _mark_gone(self, keys: BitMap64) -> None:
-        self._gone_keys |= keys
-        self.floor = max(self.floor, keys.max() + 1)
+    def _cache(self, entries: dict[int, Entry]) -> None:
+        self._newer |= entries
+        self._newer_bytes += sum([len(entry[3]) for entry in entries.values()])
+        if 2 * len(self._newer) > VALUES_MAX or 2 * self._newer_bytes > VALUES_BYTES_MAX:
+            self._older = self._newer if self._newer_bytes <= VALUES_BYTES_MAX else {}
+            self._newer, self._newer_bytes = {}, 0
+
+    def _close(self, stream: tuple[int, bool]) -> None:
+        if (chunk := self._open.pop(stream, None)) is not None:
+            chunk.keys = _compact(chunk.keys)
+            heappush(self._closed, chunk)
+
+
+def _compact(keys: BitMap64) -> BitMap64:
+    copy = keys.copy()  # it has no spare capacity
+    copy.run_optimize()
+    return copy

@@ -42,6 +42,7 @@ from quorate.cluster.values.formats.envelope import (
     Envelope,
     encode_envelope,
     encode_key,
+    with_arguments,
 )
 from quorate.cluster.values.formats.log_record import header_of, queue_of
 from quorate.cluster.values.guarantees import guarantee_options
@@ -59,16 +60,18 @@ from quorate.cluster.values.refusals import (
     tenant_digest,
     unique_until_ms,
 )
+from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of
 from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import Guarantee, Handler
-from quorate.executor.encoding.payload import CallShape, call_shape, model_refusal
+from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX, CallShape, call_shape, model_refusal
 
 RESERVE_KEYS_MAX = 65_536
 BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
+NOT_ACKNOWLEDGED = "Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
 
 _handler_and_module = attrgetter("handler", "module")
 
@@ -157,8 +160,11 @@ class Submits:
         """Store tasks, and return a result for each. Raises `Unavailable` if keys are needed without a quorum."""
         deadline = time.monotonic() + timeout_s
         tasks = self._renamed(tasks)
-        routes = self._routes(tasks)
         is_behind = self._is_replica_behind(tasks, timeout_s)
+        if isinstance(tasks, SimilarTasks) and self._share_one_verdict(tasks):
+            return self._submit_similar(tasks, deadline)
+        tasks = list(tasks)
+        routes = self._routes(tasks)
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
         answers = [self._refuse_task(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
@@ -166,7 +172,7 @@ class Submits:
         now_ms = time.time() * 1000
         # Most tasks are written directly: `records` has their topic, key and value, and `indexes` their positions in
         # `tasks`. Those with `unique` or `order_key` are collected in `ledger_tasks` instead, by position.
-        records: list[tuple[str, bytes, bytes]] = []
+        records: list[tuple[str, int, bytes]] = []
         indexes: list[int] = []
         ledger_tasks: dict[int, ToStore] = {}
         failed_orders: set[str] = set()  # after a refusal, later tasks with the same order key are refused too
@@ -180,7 +186,7 @@ class Submits:
                 answers[index] = predecessor_refusal(key)
                 continue
             try:
-                topic, value, due_ms = self._encode(task, route, now_ms)
+                topic, [value], due_ms = self._encode(task, [task.arguments], route, now_ms)
             except RecordError as error:
                 answers[index] = Submitted(key=key, error=str(error), code="too-large")
                 failed_orders.add(task.order_key)
@@ -190,22 +196,51 @@ class Submits:
                 until_ms = unique_until_ms(task, due_ms) if task.unique else 0
                 ledger_tasks[index] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
                 continue
-            records.append((topic, encode_key(key), value))
+            records.append((topic, key, value))
             indexes.append(index)
-            answers[index] = Submitted(key=key)
-        # Write the records, and replace the answer of each task that Kafka did not acknowledge.
-        left_s = max(0.1, deadline - time.monotonic())
-        producer = self._prompt_producer if len(records) <= PROMPT_RECORDS_MAX else self._producer
-        for index, reason in zip(indexes, producer.produce_many(records, timeout_s=left_s), strict=True):
-            if reason is not None:
-                key = (answers[index] or tasks[index]).key
-                message = f"Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
-                answers[index] = Submitted(key=key, error=message, code="unavailable")
+        if records:
+            topics, keys, values = zip(*records, strict=True)
+            for index, stored in zip(indexes, self._store(topics, keys, values, deadline), strict=True):
+                answers[index] = stored
         if ledger_tasks:
             self._store_via_ledger(ledger_tasks, answers, max(0.1, deadline - time.monotonic()))
         answered = [answer for answer in answers if answer is not None]
         self._count_stored(tasks, answered)
         return self._with_warnings(tasks, answered)
+
+    def _share_one_verdict(self, tasks: SimilarTasks) -> bool:
+        """Return whether the tasks need nothing from the ledger, and validating one of them validates all."""
+        return (
+            not (tasks.shared.unique or tasks.shared.order_key or has_prefix(tasks.arguments))
+            and 0 < min(tasks.keys) <= max(tasks.keys) < self._ledger.high_water()
+            and max(map(len, tasks.arguments)) < PAYLOAD_BYTES_MAX // 2
+            and len(set(map(call_shape, tasks.arguments))) == 1
+        )
+
+    def _submit_similar(self, tasks: SimilarTasks, deadline: float) -> list[Submitted]:
+        """Validate and encode one task, and store a copy of its record for each task's arguments."""
+        task = tasks[0]
+        prepared = self._prepare(task, tasks.arguments)
+        if isinstance(prepared, Submitted):
+            return [replace(prepared, key=key) for key in tasks.keys]
+        topic, values = prepared
+        answers = self._store([topic] * len(tasks), tasks.keys, values, deadline)
+        with self._lock:
+            self._stored_counts[task.handler] += [answer.error for answer in answers].count(None)
+        return self._with_warnings([task] * len(tasks), answers)
+
+    def _store(
+        self, topics: Sequence[str], keys: Sequence[int], values: Sequence[bytes], deadline: float
+    ) -> list[Submitted]:
+        producer = self._prompt_producer if len(keys) <= PROMPT_RECORDS_MAX else self._producer
+        records = list(zip(topics, map(encode_key, keys), values, strict=True))
+        reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
+        return [
+            Submitted(key=key)
+            if reason is None
+            else Submitted(key=key, error=NOT_ACKNOWLEDGED.format(key=key, reason=reason), code="unavailable")
+            for key, reason in zip(keys, reasons, strict=True)
+        ]
 
     def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
         """Add a warning to each task whose function is from a different module than the nodes' handler."""
@@ -265,14 +300,17 @@ class Submits:
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
         """Validate and encode a schedule's task without storing it. Return its topic and record, or the refusal."""
         [task] = self._renamed([task])
-        [route] = self._routes([task])
+        prepared = self._prepare(task, [task.arguments])
+        return prepared if isinstance(prepared, Submitted) else (prepared[0], prepared[1][0])
+
+    def _prepare(self, task: NewTask, arguments: Sequence[bytes]) -> tuple[str, list[bytes]] | Submitted:
+        [route] = self._routes([task], len(arguments))
         refusal = self._refuse_task(task, route, self._is_replica_behind([task], BARRIER_S))
         if refusal is not None:
             return refusal
         assert isinstance(route, _Route), "else it was refused"
         try:
-            topic, record, _ = self._encode(task, route, time.time() * 1000)
-            return topic, record
+            return self._encode(task, arguments, route, time.time() * 1000)[:2]
         except RecordError as error:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
@@ -290,8 +328,10 @@ class Submits:
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"cannot reserve keys for new tasks: {why_ledger_failed(self._ledger, error)}") from error
 
-    def _encode(self, task: NewTask, route: _Route, now: float) -> tuple[str, bytes, int]:
-        """Encode a task, and return its topic, its record and its due time. Raises `RecordError`.
+    def _encode(
+        self, task: NewTask, arguments: Sequence[bytes], route: _Route, now: float
+    ) -> tuple[str, list[bytes], int]:
+        """Encode a task with each of `arguments`, and return the topic, records and due time. Raises `RecordError`.
 
         Times are in Unix milliseconds. A task that is not delayed is due at `now`.
         """
@@ -303,17 +343,18 @@ class Submits:
         # During an upgrade no record has a header, and the tenant is stored only if the handler has a per-tenant limit.
         tenant_in_envelope = (task.handler in self._rules().tenants) if is_upgrading else is_delayed
         value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=tenant_in_envelope)
+        values = with_arguments(value, arguments) if len(arguments) > 1 else [value]
         if due_ms is None:
             if header and (task.tenant or expires_ms or task.order_key):
                 # These options put the task in a different queue, so it needs its own header.
                 handler, kind, priority, lane = route.queue[:4]
                 tenant, expires, ordered = tenant_digest(task.tenant), bool(expires_ms), bool(task.order_key)
                 header = header_of(QueueId(handler, kind, priority, lane, tenant, expires, ordered=ordered))
-            return route.topic, header + value, int(now)
+            return route.topic, [header + one for one in values], int(now)
         # `DUE` is the highest priority, for tasks that are to run as soon as they are due.
         priority_when_due = DUE if task.when_due == WhenDue.RUN else task.priority
         topic = delay_topic(self._prefix, tier_s(due_ms - int(now)))
-        return topic, encode_delayed(Delayed(due_ms, priority_when_due, value)), due_ms
+        return topic, [encode_delayed(Delayed(due_ms, priority_when_due, one)) for one in values], due_ms
 
     def _store_via_ledger(
         self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
@@ -339,7 +380,7 @@ class Submits:
             self.counters["unique_met"] += sum(result.was_bound for result in unique_results)
             self.counters["unique_stored_again"] += sum(result.was_stored_again for result in unique_results)
 
-    def _routes(self, tasks: Sequence[NewTask]) -> list[_Route | Submitted]:
+    def _routes(self, tasks: Sequence[NewTask], copies: int = 1) -> list[_Route | Submitted]:
         """Return each task's route or refusal, computed once per combination of handler, kind and options."""
         combinations = [
             (
@@ -354,7 +395,7 @@ class Submits:
             for task in tasks
         ]
         counts = {combinations[0]: 1} if len(combinations) == 1 else Counter(combinations)
-        routes = {combination: self._route(*combination, count) for combination, count in counts.items()}
+        routes = {combination: self._route(*combination, copies * count) for combination, count in counts.items()}
         return [routes[combination] for combination in combinations]
 
     def _route(
@@ -403,6 +444,8 @@ class Submits:
     def _renamed(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
         if not self._rules().renames:
             return tasks
+        if isinstance(tasks, SimilarTasks):
+            return replace(tasks, shared=self._renamed([tasks.shared])[0])
         names = {name: self.resolve_rename(name) for name in {task.handler for task in tasks}}
         return [
             task if names[task.handler] == task.handler else replace(task, handler=names[task.handler], module="")
@@ -446,7 +489,7 @@ class Submits:
         Keys from `high_water()` upward have not been issued, as far as the replica knows. If a task has such a key, the
         replica first tries to catch up with the leader (`barrier`).
         """
-        if max((task.key for task in tasks if task.key <= KEY_MAX), default=0) < self._ledger.high_water():
+        if max((key for key in keys_of(tasks) if key <= KEY_MAX), default=0) < self._ledger.high_water():
             return False
         try:
             self._ledger.barrier(timeout_s=min(BARRIER_S, timeout_s))

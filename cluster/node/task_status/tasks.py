@@ -28,18 +28,19 @@ from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.node.task_status.claim_status import claimed_status
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.task_status.waiters import Waiters
+from quorate.cluster.values.formats.dead_record import DeadRecord
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState, KeyService, Outcome
 from quorate.executor import encode_value
 
-CLOSING_POLL_S = 0.25  # how often a waiting call checks whether the node is stopping
 FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
 RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the ledger
 NONE_RESULT = encode_value(None)  # None is not stored in Kafka
 IN_FLIGHT_MAX = 100_000
 STATUS_EXPIRES_S = 10.0  # another node's report of its running tasks is ignored after this long
 _NOTHING_FOUND = Found()
+_NO_RECORD = DeadRecord(reason="the reason is no longer stored", value=b"")
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
 SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
@@ -57,7 +58,7 @@ class NodeTasks:
         results: Reads results and errors from Kafka.
         reports: The progress and output of this node's tasks.
         delays: Finds delayed tasks.
-        is_closing: Makes `wait` return early when it is set.
+        waiters: The waits in progress.
         loss: If the cluster lost its ledger and started a new one, returns what is known about the old one's tasks.
     """
 
@@ -70,14 +71,12 @@ class NodeTasks:
         reports: TaskReports,
         delays: DelayLookup,
         *,
-        is_closing: threading.Event,
+        waiters: Waiters,
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
         self._name, self._ledger, self._flow = name, ledger, flow
-        self._results, self._reports, self._is_closing = results, reports, is_closing
+        self._results, self._reports, self._waiters = results, reports, waiters
         self._delays, self._loss = delays, loss
-        self._waiters = Waiters(ledger.executed)
-        ledger.on_change = self._waiters.ledger_changed
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         """Return each key's status. Results that are not in memory are read from Kafka together."""
@@ -86,9 +85,12 @@ class NodeTasks:
         # The outcomes come first. The reader may not have the result of a task that finishes later during this call.
         outcomes = {key: self._ledger.outcome(key) for key in keys}
         done = [key for key, outcome in outcomes.items() if outcome is Outcome.DONE]
-        results = self._find_results(done, cache, deadline) if with_result and done else {}
+        dead = [key for key, outcome in outcomes.items() if outcome is not None and outcome not in STATES]
+        results = self._find_results(done, deadline) if with_result and done else {}
+        failures = self._find_failures(dead, deadline) if dead else {}
         statuses = [
-            self._status(key, outcomes[key], results.get(key, _NOTHING_FOUND), cache, timeout_s) for key in keys
+            self._status(key, outcomes[key], results.get(key, _NOTHING_FOUND), failures.get(key, _NO_RECORD), cache)
+            for key in keys
         ]
         return self._with_delays(statuses, deadline)
 
@@ -110,7 +112,7 @@ class NodeTasks:
         return statuses
 
     def _status(
-        self, key: int, outcome: Outcome | None, result: Found, cache: _RequestCache, timeout_s: float
+        self, key: int, outcome: Outcome | None, result: Found, failure: DeadRecord, cache: _RequestCache
     ) -> TaskStatus:
         if outcome is None:
             return self._unfinished_status(key, cache)
@@ -120,30 +122,27 @@ class NodeTasks:
             case TaskState.DONE:
                 return TaskStatus(key=key, state=TaskState.DONE, result=result.value, is_result_gone=result.is_gone)
             case _:
-                error = self._results.error(key)
-                if error is None and self._wait_for_reader(cache, timeout_s):
-                    error = self._results.error(key)
-                reason, classes = error or ("the reason is no longer stored", ())
-                return TaskStatus(key=key, state=TaskState.DEAD, error=reason, error_classes=classes)
+                return TaskStatus(key=key, state=TaskState.DEAD, error=failure.reason, error_classes=failure.classes)
 
-    def _find_results(self, keys: Sequence[int], cache: _RequestCache, deadline: float) -> dict[int, Found]:
+    def _find_failures(self, keys: Sequence[int], deadline: float) -> dict[int, DeadRecord]:
+        found = self._results.dead_records(keys, _lag_s(deadline))
+        if missing := [key for key in keys if key not in found]:
+            self._results.has_read_all_dead(_lag_s(deadline), min(missing))
+            found |= self._results.dead_records(missing, _lag_s(deadline))
+        return found
+
+    def _find_results(self, keys: Sequence[int], deadline: float) -> dict[int, Found]:
         """Return the results of succeeded tasks. One that could not be read in time has no value and is not gone."""
         results = self._results.find(keys)
         # Either these tasks returned None, or the reader has not reached their results yet.
         missing = [key for key, found in results.items() if found == _NOTHING_FOUND]
-        if missing and self._wait_for_reader(cache, max(0.1, deadline - time.monotonic())):
-            for key, found in self._results.find(missing).items():
+        if missing and self._results.has_read_all(_lag_s(deadline), min(missing)):
+            for key, found in self._results.find(missing, has_read_all=True).items():
                 results[key] = Found(NONE_RESULT) if found == _NOTHING_FOUND else found
         if spans := {key: found.spans for key, found in results.items() if found.spans}:
             # Leave time to answer with the results that were read.
             results |= self._results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
         return results
-
-    def _wait_for_reader(self, cache: _RequestCache, timeout_s: float) -> bool:
-        """Wait, once per call, for the result reader to catch up, and return whether it has."""
-        if cache.has_read_results is None:
-            cache.has_read_results = self._results.has_read_all(min(timeout_s, RESULT_LAG_S))
-        return cache.has_read_results
 
     def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
@@ -175,16 +174,15 @@ class NodeTasks:
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """Wait until the tasks have finished, and return the keys of those that still have not."""
-        deadline = time.monotonic() + timeout_s
-        unfinished = list(keys)
-        self._flow.note_waiter()  # for a while, this node then sends outcomes to the ledger without delay
-        while True:
-            done = self._ledger.executed(unfinished)
-            unfinished = [key for key, is_done in zip(unfinished, done, strict=True) if not is_done]
-            if not unfinished or time.monotonic() >= deadline or self._is_closing.is_set():
-                return unfinished
-            # The last key usually finishes last.
-            self._waiters.wait(unfinished[-1], min(CLOSING_POLL_S, deadline - time.monotonic()))
+        if timeout_s > 0:
+            ended = threading.Event()
+            self.when_finished(keys, timeout_s, ended.set)
+            ended.wait()
+        return self._waiters.unfinished(keys)
+
+    def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
+        self._flow.note_waiter()  # for a while, the nodes then send outcomes to the ledger without delay
+        self._waiters.add(keys, timeout_s, callback)
 
     def output(self, key: int) -> OutputView | None:
         text = self._reports.output(key)
@@ -214,13 +212,16 @@ class NodeTasks:
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 
+def _lag_s(deadline: float) -> float:
+    return min(RESULT_LAG_S, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
+
+
 class _RequestCache:
     """The lookups that one query makes only once, and on demand."""
 
     def __init__(self, ledger: KeyService, own_name: str) -> None:
         self._ledger = ledger
         self.session_names = SessionNames(ledger, own_name)
-        self.has_read_results: bool | None = None
 
     @cached_property
     def doubt_reasons(self) -> dict[int, str]:

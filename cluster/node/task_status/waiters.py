@@ -1,30 +1,81 @@
-"""Wakes the calls that wait for a task when the local replica of the ledger shows that it has finished."""
+"""Ends the waits for tasks when the local replica of the ledger shows that they have finished.
+
+A wait is a callback, so it needs no thread of its own. One thread, which exists only while there are waits, ends those
+whose time is up.
+"""
 
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from itertools import compress
+
+from quorate.cluster.watched_thread import OnDemandThread
+
+WAITS_MAX = 10_000  # further waits end at once
+CLOSING_POLL_S = 0.25
+TIMEOUT_STEP_S = 0.005  # timeouts that are this close together are handled in one pass
+
+
+@dataclass(slots=True, eq=False)
+class _Wait:
+    keys: Sequence[int]  # those that may be unfinished
+    deadline: float
 
 
 class Waiters:
-    """Thread-safe. `executed` returns for each key whether its task has finished."""
+    """Thread-safe. `executed` returns for each key whether its task has finished. `is_closing` ends all waits."""
 
-    def __init__(self, executed: Callable[[Sequence[int]], Sequence[bool]]) -> None:
-        self._executed = executed
-        self._keys: dict[threading.Event, int] = {}
+    def __init__(
+        self,
+        executed: Callable[[Sequence[int]], Sequence[bool]],
+        is_closing: threading.Event,
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        self._executed, self._is_closing = executed, is_closing
+        self._callbacks: dict[_Wait, Callable[[], object]] = {}
+        self._has_short_wait = threading.Event()
+        self._timeouts = OnDemandThread("wait-timeouts", self._end_overdue, failed)
 
-    def wait(self, key: int, timeout_s: float) -> None:
-        """Return when the task has finished, or after the timeout."""
-        finished = threading.Event()
-        self._keys[finished] = key  # before the lookup, so that no change is missed
-        try:
-            if not self._executed([key])[0]:
-                finished.wait(timeout_s)
-        finally:
-            del self._keys[finished]
+    def unfinished(self, keys: Sequence[int]) -> list[int]:
+        return [key for key, is_done in zip(keys, self._executed(keys), strict=True) if not is_done]
+
+    def add(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
+        """Call `callback` once, on any thread, when the tasks have finished or after the timeout. It must not block."""
+        if not keys or timeout_s <= 0 or len(self._callbacks) >= WAITS_MAX:
+            callback()
+            return
+        wait = _Wait(keys, time.monotonic() + timeout_s)
+        self._callbacks[wait] = callback  # before the lookup, so that no change is missed
+        self._timeouts.start()
+        if timeout_s < CLOSING_POLL_S:
+            self._has_short_wait.set()
+        self._check(wait)
 
     def ledger_changed(self) -> None:
-        if keys := self._keys.copy():  # the copy is atomic
-            for finished in compress(keys, self._executed(list(keys.values()))):
-                finished.set()
+        if waits := list(self._callbacks):  # the copy is atomic
+            # The last key usually finishes last.
+            for wait in compress(waits, self._executed([wait.keys[-1] for wait in waits])):
+                self._check(wait)
+
+    def _check(self, wait: _Wait) -> None:
+        if keys := self.unfinished(wait.keys):
+            wait.keys = keys
+        else:
+            self._end(wait)
+
+    def _end(self, wait: _Wait) -> None:
+        if (callback := self._callbacks.pop(wait, None)) is not None:
+            callback()
+
+    def _end_overdue(self) -> None:
+        while waits := list(self._callbacks):
+            left_s = min(wait.deadline for wait in waits) - time.monotonic()
+            self._has_short_wait.wait(min(max(left_s, TIMEOUT_STEP_S), CLOSING_POLL_S))
+            self._has_short_wait.clear()
+            now = time.monotonic()
+            for wait in waits:
+                if wait.deadline <= now or self._is_closing.is_set():
+                    self._end(wait)

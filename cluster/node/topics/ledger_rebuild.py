@@ -26,7 +26,7 @@ from pyroaring import BitMap64
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.span_reader import newest_key
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
-from quorate.cluster.node.dead_letters.dead_search import task_key_of
+from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.node.lifecycle.run_rules import ABANDONED
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -105,7 +105,7 @@ class LedgerRebuild:
         ended = {outcome: BitMap64() for outcome in Outcome}
         ended[Outcome.DONE].update(_decode_keys(record.key for record in self._records(results_topic(self._prefix))))
         for record in self._records(dead_topic(self._prefix)):
-            if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := task_key_of(record.key, dead)):
+            if isinstance(dead := decode_dead(record.value), DeadRecord) and (key := decode_task(record.key, dead)[0]):
                 # An abandoned task is an at-most-once task that may have started, and so is not run again.
                 outcome = Outcome.ABANDONED if dead.reason.startswith(ABANDONED) else Outcome.DEAD
                 ended[outcome].add(key)

@@ -173,6 +173,14 @@ def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted
     return HEAD + _checked(handler, kind, msgpack.packb((handler, kind, arguments, after, submitted_ms)))
 
 
+def with_arguments(value: bytes, arguments: Sequence[bytes]) -> list[bytes]:
+    """Return copies of an encoded task, each with other arguments. None of them may have time zones."""
+    task, pack = decode_envelope(value), msgpack.Packer().pack
+    start = len(HEAD) + 1 + len(pack(task.handler)) + len(pack(task.kind))  # the array's header is one byte
+    before, after = value[:start], value[start + len(pack(task.arguments)) :]
+    return [before + pack(each) + after for each in arguments]
+
+
 def _checked(handler: str, kind: str, body: bytes, headroom_bytes: int = 0) -> bytes:
     """Return `body`, or raise `RecordError` if it or the kind is too long."""
     if len(body) > RECORD_BYTES_MAX + headroom_bytes:

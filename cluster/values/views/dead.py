@@ -89,12 +89,14 @@ class DeadPage:
         cursor: The position of the next page, or empty on the last page.
         looked: The number of records scanned.
         total: The number of records in the dead-letter topic.
+        omitted: The number of older matching tasks that were left out because of `newest`.
     """
 
     tasks: tuple[DeadView, ...]
     cursor: str
     looked: int
     total: int
+    omitted: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

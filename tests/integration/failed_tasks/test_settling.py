@@ -199,7 +199,10 @@ def test_a_dead_retry_names_its_original_task(harness: ClusterHarness, tmp_path:
 
 def test_a_bulk_discard_is_paged_and_survives_a_restart(harness: ClusterHarness, tmp_path: Path) -> None:
     # Given
-    keys = harness.kill_tasks(tmp_path / "pump", 450)
+    keys = harness.kill_tasks(tmp_path / "pump", 2100)
+    [page] = harness.client.dead(DeadFilter(handler="fails"), newest=5)
+    assert (len(page.tasks), page.omitted) == (5, 2095)
+    assert sorted(one.died_ms for one in page.tasks) == sorted(one.died_ms for one in harness.dead())[-5:]
     # When
     pages = list(harness.client.settle_dead("discard", DeadFilter(handler="fails")))
     # Then

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import queue
 import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import pytest
 
@@ -13,10 +14,12 @@ from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.results.result_chunks import ResultChunks
-from quorate.cluster.node.results.result_index import Span
+from quorate.cluster.node.results.result_index import Found, Span
+from quorate.cluster.node.results.saved_index import FILE_NAME
 from quorate.cluster.node.task_status.tasks import NONE_RESULT, NodeTasks
 from quorate.cluster.node.task_status.waiters import Waiters
-from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_dead, encode_settlement
+from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.consensus import KeyService
 from tests.integration.guarantees.test_results import WITHIN_S, Reader
@@ -48,25 +51,33 @@ def store(producer, prefix, keys):
     assert not any(producer.produce_many(records, timeout_s=WITHIN_S))
 
 
-def test_a_mark_wakes_only_the_call_that_waits_for_its_task(ledger):
-    first, second = ledger.reserve(2, timeout_s=WITHIN_S)
-    waiters = Waiters(ledger.executed)
+def test_a_wait_ends_once_with_its_last_mark_its_timeout_or_the_node(ledger):
+    first, second, never = ledger.reserve(3, timeout_s=WITHIN_S)
+    ended, is_closing = queue.SimpleQueue(), threading.Event()
+    waiters = Waiters(ledger.executed, is_closing, ended.put)
     ledger.on_change = waiters.ledger_changed
-    with ThreadPoolExecutor(2) as threads:
-        calls = {key: threads.submit(waiters.wait, key, 2 * WITHIN_S) for key in (first, second)}
-        until(lambda: len(waiters._keys) == 2, "both calls wait")
-        for key, call in calls.items():
-            assert not call.done()
-            ledger.execute([key], timeout_s=WITHIN_S)
-            call.result(WITHIN_S)
+    for keys in ([first, second], [second], [never]):
+        waiters.add(keys, 3600.0, partial(ended.put, keys))
+    for action, expected in (
+        (partial(ledger.execute, [second], timeout_s=WITHIN_S), [second]),
+        (partial(waiters.add, [never], 0.01, partial(ended.put, "timeout")), "timeout"),
+        (partial(ledger.execute, [first], timeout_s=WITHIN_S), [first, second]),
+        (is_closing.set, [never]),
+    ):
+        assert ended.empty()
+        action()
+        assert ended.get(timeout=WITHIN_S) == expected
 
 
 def test_a_task_that_finishes_during_a_status_call_is_not_said_to_have_returned_none(
-    ledger, producer, kafka, topic_prefix
+    ledger, producer, kafka, topic_prefix, tmp_path
 ):
     none, late = ledger.reserve(2, timeout_s=WITHIN_S)
     ledger.execute([none], timeout_s=WITHIN_S)
-    results, read_outcome = Reader(kafka, topic_prefix, producer, first_unissued_key=0).results, ledger.outcome
+    results, read_outcome = (
+        Reader(kafka, topic_prefix, producer, tmp_path, first_unissued_key=0).results,
+        ledger.outcome,
+    )
 
     def finish_just_before(key):
         if key == late:
@@ -79,7 +90,7 @@ def test_a_task_that_finishes_during_a_status_call_is_not_said_to_have_returned_
         cleanup.callback(results.stop)
         until(lambda: results.has_read_all(5.0), "the reader has caught up")
         ledger.outcome = finish_just_before
-        tasks = NodeTasks("a", ledger, None, results, None, None, is_closing=threading.Event(), loss=lambda: None)
+        tasks = NodeTasks("a", ledger, None, results, None, None, waiters=None, loss=lambda: None)
         _, status = tasks.status([none, late], with_result=True, timeout_s=WITHIN_S)
     assert status.state.value == "done"
     assert status.result != NONE_RESULT
@@ -100,3 +111,75 @@ def test_a_chunk_is_read_from_kafka_once_unless_its_topic_was_replaced(producer,
     chunks.forget()
     assert read() == {}
     chunks.close()
+
+
+@pytest.fixture
+def reading(producer, kafka, topic_prefix, tmp_path):
+    @contextmanager
+    def start(prefix=topic_prefix, first_unissued_key=1 << 20, **options):
+        reader = Reader(kafka, prefix, producer, tmp_path, first_unissued_key, ttl_s=3600.0, **options)
+        try:
+            yield reader.results
+        finally:
+            reader.results.stop()
+        assert not reader.errors
+
+    return start
+
+
+def values(results, keys):
+    until(lambda: results.has_read_all(5.0), "the reader has caught up", WITHIN_S)
+    found = results.find(keys)
+    found |= results.fetch({key: one.spans for key, one in found.items() if one.spans}, WITHIN_S)
+    return [found[key].value and int(found[key].value) for key in keys]
+
+
+def test_a_restart_uses_the_saved_index_only_if_it_is_whole_and_matches_the_topic(
+    reading, producer, kafka, topic_prefix, tmp_path
+):
+    saved, keys = tmp_path / FILE_NAME, [1, 60_000, 60_001, 60_002]
+    store(producer, topic_prefix, range(1, 60_001))
+    with reading():
+        until(saved.exists, "the index is saved", WITHIN_S)
+    content = saved.read_bytes()
+    store(producer, topic_prefix, [60_002])
+    for data in (content, content[:-5], b""):
+        saved.write_bytes(data)
+        with reading() as results:
+            assert values(results, keys) == [1, 60_000, None, 60_002]
+
+    # Only the saved index knows where a deleted record was.
+    ends = TopicEnds(kafka, [results_topic(topic_prefix)]).read(WITHIN_S)
+    delete_below(kafka, dict.fromkeys(ends, 1))
+    saved.write_bytes(content)
+    with reading() as results:
+        assert values(results, [60_000]) == [60_000]
+        assert results.fetch({1: (spans := results.find([1])[1].spans)}, WITHIN_S) == {1: Found(is_gone=True)}
+        assert spans
+
+    other = f"{topic_prefix}b"  # the same offsets hold other records, as after a restore of Kafka
+    ensure_topics(kafka, [results_topic(other), dead_topic(other)])
+    store(producer, other, range(100_000, 170_000))
+    with reading(other) as results:
+        assert values(results, [60_000, 100_000]) == [None, 100_000]
+
+
+def test_a_non_voting_node_reads_nothing_until_it_is_asked(reading, producer, topic_prefix):
+    store(producer, topic_prefix, [7])
+    with reading(is_voter=lambda: False) as results, reading() as voter:
+        assert values(voter, [7]) == [7]
+        assert (results.find([7]), results.unsettled_dead()) == ({7: Found()}, None)
+        assert values(results, [7]) == [7]
+
+
+def test_the_error_of_a_settled_task_is_read_from_kafka_after_a_restart(reading, producer, topic_prefix):
+    dead = encode_dead("no such account", encode_task("pay", "", b"", 0, 1))
+    settlement = encode_settlement(Settlement(verb=Verb.DISCARD, place="0:0", who="a", at_ms=1))
+    records = [(dead_topic(topic_prefix), encode_key(key), one) for key, one in ((4, dead), (4, settlement), (5, dead))]
+    assert not any(producer.produce_many(records, timeout_s=WITHIN_S))
+    with reading() as results:
+        until(lambda: results.has_read_all_dead(5.0), "the reader has caught up", WITHIN_S)
+        assert {key: one.reason for key, one in results.dead_records([4, 6], WITHIN_S).items()} == {
+            4: "no such account"
+        }
+        assert list(results.unsettled_dead("pay").keys) == [5]

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import grpc
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
@@ -19,7 +20,10 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.results.result_index import Found, slack_s
 from quorate.cluster.node.results.result_reader import ResultReader
-from quorate.cluster.values.errors import ResultGone
+from quorate.cluster.rpc.quorate_pb2 import WaitRequest
+from quorate.cluster.rpc.quorate_pb2_grpc import QuorateStub
+from quorate.cluster.server.api_server import THREADS
+from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
 from tests.waiting import leader_of, until
@@ -103,6 +107,48 @@ def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_a
         assert harness.client.submit("nothing").result(WITHIN_S) is None
 
 
+def test_waiting_calls_leave_the_server_threads_to_other_calls(tmp_path: Path, kafka: str) -> None:
+    with started(tmp_path, kafka) as harness, grpc.insecure_channel(harness.apis[0]) as channel:
+        wait, [key] = QuorateStub(channel).Wait, harness.client.reserve(1)
+        request = WaitRequest(keys=[key], timeout_s=WITHIN_S, with_result=True)
+        # With a thread each, these would need 100 s.
+        calls = [wait.future(request, timeout=WITHIN_S) for _ in range(20 * THREADS)]
+        calls.pop().cancel()
+        assert harness.client.submit("doubled", 1).result(WITHIN_S) == 2
+        assert {tuple(call.result().open_keys) for call in calls} == {(key,)}
+        assert harness.client.options(key=key).submit("doubled", 2).result(WITHIN_S) == 4
+        assert [task.result for task in wait(request, timeout=WITHIN_S).tasks] == [b"\x04"]
+        assert wait.future(WaitRequest(), timeout=WITHIN_S).code() is grpc.StatusCode.INVALID_ARGUMENT
+
+
+def test_a_bulk_submit_delivers_each_argument_with_any_options_and_refuses_only_invalid_tasks(
+    tmp_path: Path, kafka: str
+) -> None:
+    values = [1, "x" * 300, b"y" * 70_000, [None]]  # their lengths need headers of different sizes
+    with started(tmp_path, kafka) as harness:
+        for options in (
+            {},
+            {"delay_s": 0.1, "tenant": "a"},
+            {"kind": "é" * 20, "expires_s": FAR_S},
+            {"order_key": "a"},
+        ):
+            group = harness.client.submit_many("doubled", zip(values), **options)
+            assert [one.result(WITHIN_S) for one in group] == [2 * value for value in values]
+        for calls, codes in (([(1,), (1, 2)], ["", "invalid"]), ([(), ()], ["invalid", "invalid"])):
+            with pytest.raises(Refused) as refused:
+                harness.client.submit_many("doubled", calls)
+            assert [answer.code for answer in refused.value.answers] == codes
+
+
+def test_a_purge_ends_the_wait_for_delayed_tasks_of_its_handler(tmp_path: Path, kafka: str) -> None:
+    with started(tmp_path, kafka) as harness:
+        later = harness.client.options(delay_s=FAR_S)
+        purged, other = later.submit_many("doubled", zip(range(3000))), later.submit("nothing")
+        harness.client.purge("handler:doubled")
+        assert purged.wait(WITHIN_S).cancelled == 3000
+        assert [task.key for task in harness.client.delayed().tasks] == [other.key]
+
+
 def test_a_result_evicted_from_memory_is_read_from_kafka(tmp_path: Path, kafka: str) -> None:
     with started(tmp_path, kafka) as harness:
         size = 800_000
@@ -151,27 +197,29 @@ def test_a_failure_to_set_retention_is_returned_and_not_raised(kafka: str, topic
 class Reader:
     """A started `ResultReader`. `first_unissued_key` stands in for the ledger's answer."""
 
-    def __init__(self, kafka: str, prefix: str, producer: TaskProducer, first_unissued_key: int | None) -> None:
+    def __init__(self, kafka, prefix, producer, data_dir, first_unissued_key, ttl_s=1.0, **options):
         self.errors: list[BaseException] = []
         self.results = ResultReader(
             kafka,
             results_topic(prefix),
             dead_topic(prefix),
             producer,
-            ttl_s=1.0,
+            ttl_s=ttl_s,
+            data_dir=data_dir,
             first_unissued_key=lambda _: first_unissued_key,
             failed=self.errors.append,
+            **options,
         )
         self.results.start()
 
 
 @pytest.mark.slow
-def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topic_prefix: str) -> None:
+def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topic_prefix: str, tmp_path: Path) -> None:
     topics = [results_topic(topic_prefix), dead_topic(topic_prefix)]
     ensure_topics(broker.bootstrap, topics)
     producer = TaskProducer(broker.bootstrap, acks="all", name="test")
     broker.kill()
-    reader = Reader(broker.bootstrap, topic_prefix, producer, first_unissued_key=0)
+    reader = Reader(broker.bootstrap, topic_prefix, producer, tmp_path, first_unissued_key=0)
     try:
         time.sleep(40.0)
         broker.restart()
@@ -183,7 +231,7 @@ def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topi
         producer.stop()
 
 
-def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str) -> None:
+def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str, tmp_path: Path) -> None:
     topics = [results_topic(topic_prefix), dead_topic(topic_prefix)]
     ensure_topics(kafka, topics)
     producer = TaskProducer(kafka, acks="all", name="test")
@@ -191,7 +239,7 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str)
     readers: list[Reader] = []
 
     def read(first_unissued_key: int | None) -> ResultReader:
-        readers.append(Reader(kafka, topic_prefix, producer, first_unissued_key))
+        readers.append(Reader(kafka, topic_prefix, producer, tmp_path, first_unissued_key))
         return readers[-1].results
 
     try:
@@ -211,11 +259,11 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str)
         assert second.find([41])[41] == Found()
         # And when the watermark is deleted too, readers depend on the ledger
         delete_below(kafka, ends.read(10.0))
-        third, fourth = read(None), read(100)
+        assert not read(None).has_read_all(2.0), "without a quorum, it has no floor"
+        fourth = read(100)
         until(lambda: fourth.has_read_all(1.0), "the fourth reader has read all")
         assert fourth.find([99])[99] == Found(is_gone=True)
         assert fourth.find([100])[100] == Found()
-        assert not third.has_read_all(0.5), "without the word of a majority it does not know"
     finally:
         for reader in readers:
             reader.results.stop()

@@ -49,9 +49,12 @@ def fill_the_disk_of_a_node(kafka: str, prefix: str, folder: Path) -> None:
 
 def fill(path: Path) -> None:
     """Write until the disk refuses. The free space is not known in advance, because the node writes too."""
-    with open("/dev/zero", "rb") as zeros, path.open("wb", buffering=0) as filler:
-        with pytest.raises(OSError, match="No space left"):
-            shutil.copyfileobj(zeros, filler)
+    with (
+        open("/dev/zero", "rb") as zeros,
+        path.open("wb", buffering=0) as filler,
+        pytest.raises(OSError, match="No space left"),
+    ):
+        shutil.copyfileobj(zeros, filler)
 
 
 def submit_until_refused(client: Client) -> None:

@@ -25,7 +25,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
 from quorate.cluster.node.monitoring.health import health
-from quorate.cluster.node.results.result_reader import DELETED_FLOOR_KEY
+from quorate.cluster.node.results.floors import DELETED_FLOOR_KEY
 from quorate.cluster.node.topics.lost_orders import FILE_NAME
 from quorate.cluster.values.formats.commit_stamp import stamped_metadata
 from quorate.cluster.values.log.log_events import Opened, Progress

@@ -47,7 +47,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "ordering": "key_list order_upkeep task_order",
     "partitions": "absences balance node_grants partitions_table",
     "queues": "queue_counts queue_messages unfinished_pages",
-    "results": "result_index",
+    "results": "floors result_index",
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
     "submitting": "admission call_check",

@@ -105,7 +105,9 @@ class MemoryNode:
     def reserve(self, count: int, *, timeout_s: float) -> range:
         return range(50 + len(self.bound), 50 + len(self.bound) + count)
 
-    def dead(self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float) -> DeadPage:
+    def dead(
+        self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float, newest: int = 0
+    ) -> DeadPage:
         self.asked.append(chosen)
         number = int(cursor or "0")
         is_named = bool(chosen.keys or chosen.places)

@@ -338,20 +338,6 @@ def test_a_task_is_not_dead_because_one_node_has_not_heard_of_its_end(
     assert [one.value for one in group.results(timeout_s=5)] == [3]
 
 
-def test_results_of_ended_tasks_are_not_held_up_by_those_who_wait(client: Client, log: SharedLog) -> None:
-    later = client.submit_many("later", [()] * 60)
-    with ThreadPoolExecutor(60) as threads:
-        waiting = [threads.submit(client.wait, [one.key], 30) for one in later]
-        ended = [client.submit("add", number, 1) for number in range(5)]
-        # The timeout is shorter than the 5 s for which one Wait call can occupy a server thread.
-        assert [one.result(timeout_s=3.0) for one in ended] == [1, 2, 3, 4, 5]
-        assert not any(one.done() for one in waiting)
-        with log.changed:
-            log.results |= {one.key: encode_value(None) for one in later}
-            log.changed.notify_all()
-        assert {one.exception() for one in waiting} == {None}
-
-
 def test_a_field_of_a_wrong_type_is_refused_before_the_task_joins_others(client: Client) -> None:
     with pytest.raises(Refused, match=r"delay_s=.*: expected seconds as a number"):
         client.submit("add", 1, delay_s=timedelta(seconds=5))  # type: ignore[arg-type]

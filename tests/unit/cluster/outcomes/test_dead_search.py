@@ -144,9 +144,8 @@ def test_a_retry_keeps_the_priority_where_it_is_known(topic: str, priority: str)
     assert search(StoredRecord(0, 0, 1, encode_key(1), value)).found[1].priority == priority
 
 
-def test_one_looks_from_the_first_named_place_on_and_everywhere_if_a_place_is_not_known() -> None:
-    assert first_offsets({5: (1, 7), 6: (1, 3), 7: (2, 0)}, [(4, 9)]) == {1: 3, 2: 0, 4: 9}
-    assert first_offsets({5: (1, 7), 6: None}, []) is None
+def test_a_search_starts_at_the_first_named_offset_of_each_partition() -> None:
+    assert first_offsets([(1, 7), (1, 3), (2, 0), (4, 9)]) == {1: 3, 2: 0, 4: 9}
 
 
 @pytest.mark.parametrize("text", ["", "1", "1:", ":1", "a:1", "1:-1", "1:1:1", "1" * 40 + ":1", "٣:1"])
@@ -158,11 +157,11 @@ def test_settled_tasks_are_known_by_key_and_records_that_are_no_tasks_by_place()
     # Given
     view = SettledDead()
     for record in (dead(1, 0), dead(2, 1), NO_TASK):
-        view.add(record.key, decode_dead(record.value))
-    assert view.unsettled_count() == 2
+        view.add(record.key, decode_dead(record.value), record.place)
+    assert (len(view.unsettled().keys), view.unsettled().invalid) == (2, 1)
     # When
     for record in (settlement(1, "1:0"), settlement(0, "1:8")):
-        view.add(record.key, decode_dead(record.value))
+        view.add(record.key, decode_dead(record.value), record.place)
     # Then
     assert [view.has(1, "1:0"), view.has(2, "1:1"), view.has(0, "1:8"), view.has(0, "1:9")] == [
         True,
@@ -170,23 +169,23 @@ def test_settled_tasks_are_known_by_key_and_records_that_are_no_tasks_by_place()
         True,
         False,
     ]
-    assert [view.knows(1), view.knows(3)] == [True, False]
-    assert view.unsettled_count() == 1
-    assert view.unsettled_keys() == [2]
+    assert (view.unsettled().invalid, len(view.unsettled("another").keys)) == (0, 0)
+    assert len(view.unsettled().keys) == 1
+    assert list(view.unsettled().keys) == [2]
 
 
 def test_a_dead_record_that_is_stored_again_after_its_settlement_stays_settled() -> None:
     view = SettledDead()
     for record in (dead(1, 0), settlement(1, "1:0"), dead(1, 7)):
-        view.add(record.key, decode_dead(record.value))
+        view.add(record.key, decode_dead(record.value), record.place)
     assert view.has(1, "1:7")
-    assert view.unsettled_count() == 0
+    assert len(view.unsettled().keys) == 0
 
 
 def test_places_of_what_is_no_task_are_bounded() -> None:
     view = SettledDead()
     for offset in range(PLACES_MAX + 1):
-        view.add(b"", Settlement(verb=Verb.DISCARD, place=f"0:{offset}", who="", at_ms=0))
+        view.add(b"", Settlement(verb=Verb.DISCARD, place=f"0:{offset}", who="", at_ms=0), "")
     assert not view.has(0, "0:0")
     assert view.has(0, f"0:{PLACES_MAX}")
 
@@ -220,5 +219,5 @@ def test_a_task_that_cannot_be_retried_holds_back_its_order_on_later_pages() -> 
 def test_a_settlement_counts_even_if_it_is_read_before_its_dead_record() -> None:
     view = SettledDead()
     for record in (settlement(1, "1:0"), dead(1, 0), dead(2, 1)):
-        view.add(record.key, decode_dead(record.value))
-    assert (view.has(1, "1:0"), view.unsettled_count(), view.unsettled_keys()) == (True, 1, [2])
+        view.add(record.key, decode_dead(record.value), record.place)
+    assert (view.has(1, "1:0"), len(view.unsettled().keys), list(view.unsettled().keys)) == (True, 1, [2])

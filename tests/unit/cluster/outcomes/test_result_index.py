@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.node.results.result_index import BoundedCache, Found, ResultIndex, Span, slack_s
+from quorate.cluster.node.results.result_index import Found, ResultIndex, Span, slack_s
 
 pytestmark = pytest.mark.unit
 
@@ -19,14 +19,14 @@ def view(**fields: int) -> ResultIndex:
 
 def test_a_result_is_known_until_its_time_is_over() -> None:
     seen = view()
-    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.add(0, [(0, 1000, 7, b"r")], now_ms=1000)
     assert seen.find([7], now_ms=1000 + TTL_MS - 1)[7] == Found(b"r")
     assert seen.find([7], now_ms=1000 + TTL_MS)[7] == GONE
 
 
 def test_of_a_key_without_a_result_nothing_is_known() -> None:
     seen = view()
-    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.add(0, [(0, 1000, 7, b"r")], now_ms=1000)
     seen.expire(now_ms=10 * TTL_MS)
     assert seen.find([6], now_ms=10 * TTL_MS)[6] == Found()
     assert seen.find([8], now_ms=10 * TTL_MS)[8] == Found()
@@ -36,7 +36,7 @@ def test_of_a_key_without_a_result_nothing_is_known() -> None:
 def test_an_expired_result_stays_known_as_gone_after_its_place_was_forgotten(chunk_records: int) -> None:
     seen = view(chunk_records=chunk_records)
     for key in (7, 8, 9):
-        seen.add(0, key, 1000, key, b"r", now_ms=1000)
+        seen.add(0, [(key, 1000, key, b"r")], now_ms=1000)
     seen.expire(now_ms=1000 + TTL_MS)
     assert len(seen) == 0
     assert [seen.find([key], now_ms=1000 + TTL_MS)[key] for key in (7, 8, 9)] == [GONE] * 3
@@ -45,7 +45,7 @@ def test_an_expired_result_stays_known_as_gone_after_its_place_was_forgotten(chu
 
 def test_a_result_that_was_expired_when_it_was_read_is_gone() -> None:
     seen = view()
-    seen.add(0, 0, 1000, 7, b"r", now_ms=1000 + TTL_MS)
+    seen.add(0, [(0, 1000, 7, b"r")], now_ms=1000 + TTL_MS)
     assert seen.find([7], now_ms=1000 + TTL_MS)[7] == GONE
     assert seen.floor == 8
 
@@ -54,7 +54,7 @@ def test_a_value_that_is_not_at_hand_any_more_is_known_by_its_place() -> None:
     seen = view(chunk_records=2)
     large = b"x" * (33 << 20)
     for offset, key in enumerate((7, 8, 9)):
-        seen.add(3, offset, 1000, key, large, now_ms=1000)
+        seen.add(3, [(offset, 1000, key, large)], now_ms=1000)
     assert seen.find([9], now_ms=1000)[9] == Found(large)
     assert seen.find([7], now_ms=1000)[7] == Found(spans=(Span(3, 0, 1),))
 
@@ -62,24 +62,24 @@ def test_a_value_that_is_not_at_hand_any_more_is_known_by_its_place() -> None:
 def test_a_chunk_of_large_results_ends_early_as_it_is_read_as_a_whole() -> None:
     seen = view()
     for key in range(200):
-        seen.add(0, key, 1000, key, b"x" * (500 << 10), now_ms=1000)
+        seen.add(0, [(key, 1000, key, b"x" * (500 << 10))], now_ms=1000)
     assert seen.find([6], now_ms=1000)[6] == Found(spans=(Span(0, 5, 10),))
 
 
-def test_the_newest_place_of_a_key_comes_first() -> None:
+def test_a_key_that_was_stored_twice_has_both_spans() -> None:
     seen = view(chunk_records=1)
-    seen.add(0, 0, 1000, 7, b"old", now_ms=1000)
-    seen.add(0, 1, 1001, 7, b"x" * (65 << 20), now_ms=1001)
+    seen.add(0, [(0, 1000, 7, b"old")], now_ms=1000)
+    seen.add(0, [(1, 1001, 7, b"x" * (65 << 20))], now_ms=1001)
     assert seen.find([7], now_ms=1001)[7].spans == (Span(0, 1, 2), Span(0, 0, 1))
 
 
 def test_partitions_have_chunks_of_their_own() -> None:
-    seen = view(chunk_records=2)
+    seen = view(chunk_records=3)
     large = b"x" * (40 << 20)
     for partition, key in ((0, 7), (1, 8), (0, 9), (1, 10)):
-        seen.add(partition, key, 1000, key, b"r", now_ms=1000)
-    seen.add(0, 11, 1000, 11, large, now_ms=1000)
-    seen.add(0, 12, 1000, 12, large, now_ms=1000)
+        seen.add(partition, [(key, 1000, key, b"r")], now_ms=1000)
+    seen.add(0, [(11, 1000, 11, large)], now_ms=1000)
+    seen.add(0, [(12, 1000, 12, large)], now_ms=1000)
     assert seen.find([7], now_ms=1000)[7].spans == (Span(0, 7, 10),)
     assert seen.find([8], now_ms=1000)[8].spans == (Span(1, 8, 11),)
 
@@ -88,37 +88,17 @@ def test_a_chunk_spans_a_small_part_of_the_slack_so_that_it_expires_in_time() ->
     """Else a floor that is told at one hour would not cover what had expired by then."""
     seen = view()
     late_ms = 1000 + int(slack_s(TTL_S) * 1000) // 8 + 1
-    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
-    seen.add(0, 1, late_ms, 8, b"r", now_ms=late_ms)
+    seen.add(0, [(0, 1000, 7, b"r")], now_ms=1000)
+    seen.add(0, [(1, late_ms, 8, b"r")], now_ms=late_ms)
     seen.expire(now_ms=1000 + TTL_MS)
     assert seen.floor == 8
     assert len(seen) == 1
 
 
-def test_beyond_the_bound_the_oldest_places_are_gone_before_their_time() -> None:
-    seen = view(chunk_records=10, records_max=100)
-    for key in range(1, 1001):
-        seen.add(0, key, 1000, key, b"x" * (64 << 10), now_ms=1000)
-    seen.add(0, 1001, 1000, 1001, b"x" * (65 << 20), now_ms=1000)
-    assert len(seen) == 91
-    assert seen.find([1], now_ms=1000)[1] == GONE
-    assert seen.find([910], now_ms=1000)[910] == GONE
-    assert seen.find([911], now_ms=1000)[911].spans == (Span(0, 911, 921),)
-
-
-def test_repeated_results_of_a_key_do_not_use_up_the_bound() -> None:
-    seen = view(chunk_records=10, records_max=100)
-    for offset in range(1000):
-        seen.add(0, offset, 1000, 1 + offset // 2, b"r", now_ms=1000)
-    assert seen.find([500], now_ms=1000)[500] == Found(b"r")
-    seen.expire(now_ms=10 * TTL_MS)
-    assert len(seen) == 0
-
-
 def test_what_was_deleted_before_this_node_could_read_it_may_be_gone() -> None:
     seen = view()
     seen.assume_gone_below(100)
-    seen.add(0, 0, 1000, 7, b"r", now_ms=1000)
+    seen.add(0, [(0, 1000, 7, b"r")], now_ms=1000)
     assert seen.find([99], now_ms=1000)[99] == GONE
     assert seen.find([100], now_ms=1000)[100] == Found()
     assert seen.find([7], now_ms=1000)[7] == Found(b"r")
@@ -128,16 +108,30 @@ def test_what_was_deleted_before_this_node_could_read_it_may_be_gone() -> None:
 def test_a_key_below_those_that_expired_here_is_not_gone_for_that() -> None:
     """A client that submits seldom uses keys that were drawn long before."""
     seen = view()
-    seen.add(0, 0, 1000, 500, b"r", now_ms=1000)
+    seen.add(0, [(0, 1000, 500, b"r")], now_ms=1000)
     seen.expire(now_ms=2 * TTL_MS)
     assert seen.find([3], now_ms=2 * TTL_MS)[3] == Found()
 
 
-def test_the_newest_are_bounded_in_number_and_in_bytes() -> None:
-    kept: BoundedCache[bytes] = BoundedCache(len, items_max=3, bytes_max=10)
-    for key in range(5):
-        kept.put(key, b"ab")
-    assert [key for key in range(5) if kept.get(key)] == [2, 3, 4]
-    kept.put(4, b"a" * 9)
-    assert [key for key in range(5) if kept.get(key)] == [4]
-    assert len(kept) == 1
+def test_a_backlog_that_is_read_late_still_expires_first() -> None:
+    seen = view(chunk_records=1)
+    seen.add(0, [(10, 9000, 20, b"r"), (11, 9000, 21, b"r")], 9000)
+    seen.add(0, [(0, 1000, 7, b"r"), (1, 1000, 8, b"r")], 9000, is_backlog=True)
+    assert seen.find([7], 9000)[7] == Found(spans=(Span(0, 0, 1),))
+    seen.expire(1000 + TTL_MS)
+    assert (seen.floor, len(seen)) == (9, 2)
+
+
+def test_a_restored_index_tells_stored_expired_and_absent_results_apart() -> None:
+    seen, restored = view(), view()
+    seen.assume_gone_below(3)
+    seen.add(1, [(0, 0, 7, b"r"), (1, TTL_MS, 9, b"r")], TTL_MS)
+    restored.restore(seen.state())
+    assert restored.find([2, 7, 8, 9], TTL_MS) == {2: GONE, 7: GONE, 8: Found(), 9: Found(spans=(Span(1, 1, 2),))}
+
+
+def test_keys_far_below_the_floor_stay_gone_or_stored_when_their_bits_are_dropped() -> None:
+    seen = view()
+    seen.add(0, [(0, 0, 7, b"r"), (1, 0, 1 << 30, b"r"), (2, TTL_MS, 8, b"r")], TTL_MS, is_backlog=True)
+    seen.expire(TTL_MS)
+    assert seen.find([7, 8], TTL_MS) == {7: GONE, 8: Found(spans=(Span(0, 2, 3),))}
