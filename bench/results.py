@@ -1,12 +1,13 @@
 """Measure tasks that return a small result, from the submit until the caller has that result.
 
-Usage: `python -m bench.results [--json] [--quick] [--tasks N]`
+Usage: `python -m bench.results [--json] [--quick] [--tasks N] [--no-peers]`
 """
 
 from __future__ import annotations
 
 import shutil
 import statistics
+import sys
 import time
 from collections import defaultdict
 from pathlib import Path
@@ -15,10 +16,12 @@ from bench.harness.backlog import bench_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
+from bench.peers.environments import PeerMissing
+from bench.peers.python_peers import RESULT_PEERS, result_figures
 from quorate import Client
 
 HANDLERS = ("bench.handlers.result_handlers",)
-WARM_UP, ROUND_TRIPS, ORDERED_TASKS = 200, 400, 500
+WARM_UP, ROUND_TRIPS, ORDERED_TASKS = 1000, 400, 500
 READ_S_MAX = 15.0
 TIMEOUT_S = 1800.0
 
@@ -59,15 +62,27 @@ def measure(kafka: str, directory: Path, tasks: int) -> dict[str, float]:
     return found
 
 
+def measure_peers() -> dict[str, float]:
+    found: dict[str, float] = {}
+    for name, peer in RESULT_PEERS.items():
+        try:
+            found |= {f"{name}_{field}": value for field, value in result_figures(peer).items()}
+        except PeerMissing as error:
+            print(f"{name} was not measured: {error}", file=sys.stderr)
+    return found
+
+
 def main() -> None:
     parser = bench_options(__doc__)
     parser.add_argument("--tasks", type=int, default=200_000, help="number of tasks in the bulk submit")
+    parser.add_argument("--no-peers", action="store_true", help="do not measure Celery and Dramatiq")
     options = parser.parse_args()
     rounds, directory, values = 1 if options.quick else 3, disk_directory(options.directory), defaultdict(list)
     try:
         with bench_broker(options.directory) as kafka:
             for number in range(rounds):
-                for name, value in measure(kafka, directory / str(number), options.tasks).items():
+                own = measure(kafka, directory / str(number), options.tasks)
+                for name, value in (own if options.no_peers else own | measure_peers()).items():
                     values[name].append(value)
     finally:
         shutil.rmtree(directory, ignore_errors=True)

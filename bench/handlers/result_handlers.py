@@ -1,10 +1,42 @@
-"""A handler with a small result."""
+"""Handlers that return values, fail, wait and start programs."""
 
 from __future__ import annotations
 
-from quorate import handler
+import asyncio
+import subprocess
+from pathlib import Path
+
+from quorate import Retry, handler
 
 
 @handler
 def send(number: int) -> dict[str, object]:
     return {"id": number, "status": "sent"}
+
+
+@handler
+def nothing(number: int) -> None:
+    pass
+
+
+@handler(retry=None)
+def broken(repaired: str) -> None:
+    if not Path(repaired).exists():
+        raise ValueError("bad release")
+
+
+@handler(retry=Retry(max_attempts=50, cap_s=8))
+def outage(repaired: str) -> None:
+    if not Path(repaired).exists():
+        raise ConnectionError("the provider is down")
+
+
+@handler
+async def download(seconds: float) -> bytes:
+    await asyncio.sleep(seconds)
+    return bytes(10_000)
+
+
+@handler
+def compress(size: int) -> int:
+    return len(subprocess.run(["gzip"], input=bytes(size), capture_output=True, check=True).stdout)

@@ -13,6 +13,7 @@ from bench.harness.backlog import fresh_prefix
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import QuorateError
+from quorate.cluster.values.settings import RESULT_TTL_S
 
 FLOOD_HANDLERS = ("bench.handlers.flood_handlers",)
 
@@ -45,6 +46,7 @@ def running_cluster(
     prefix: str = "",
     web: bool = False,
     voters: int = 0,
+    result_ttl_s: float = RESULT_TTL_S,
     workers_by_node: Sequence[int] = (),
     environment: Mapping[str, str] | None = None,
     prepare: Callable[[Sequence[dict[str, Any]]], None] | None = None,
@@ -64,6 +66,7 @@ def running_cluster(
         prefix=prefix,
         web=web,
         voters=voters,
+        result_ttl_s=result_ttl_s,
         workers_by_node=workers_by_node,
         environment=lambda _: environment or {},
     )

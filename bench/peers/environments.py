@@ -2,7 +2,7 @@
 
 The environments are installed with pip in the cache directory.
 
-Redis must be installed (Debian's `redis-server`). It runs without persistence, which favors the peers in comparisons.
+Redis must be installed (Debian's `redis-server`). By default it runs without persistence, which favors the peers.
 """
 
 from __future__ import annotations
@@ -62,13 +62,14 @@ def redis_server() -> Path:
 class Redis:
     """A context manager that runs a private Redis server and yields its URL."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, directory: Path, *, flushes: bool = False) -> None:
+        self._directory, self._flushes = directory, flushes
         [self._port] = free_ports(1)
         self._child: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> str:
-        arguments = ["--port", str(self._port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
+        arguments = ["--port", str(self._port), "--bind", "127.0.0.1", "--save", ""]
+        arguments += ["--appendonly", "yes" if self._flushes else "no", "--appendfsync", "always"]
         with (self._directory / "redis.log").open("ab") as log:
             self._child = subprocess.Popen(
                 [str(redis_server()), *arguments], cwd=self._directory, stdout=log, stderr=log

@@ -1,19 +1,20 @@
-"""Measures the task queues that `bench.noop` compares with Quorate: Huey, and Celery with late acknowledgment.
+"""Measures the task queues that `bench.noop` and `bench.results` compare with Quorate.
 
 These *peers* are measured on the same machine. Huey is included as one of the fastest at draining a backlog. Each runs
-as its documentation describes, with two worker processes and a new broker that is filled before the workers start.
+as its documentation describes, with two worker processes and a new broker.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import psutil
@@ -34,13 +35,14 @@ UNTIMED_SHARE = 0.1  # fraction of the tasks that is not timed, because workers 
 class Peer:
     """Another task queue. `worker` is its worker command, and `tasks` amounts to about five seconds of work.
 
-    `module` defines its no-op task, and `requirements` are installed with pip.
+    `module` defines its task, and `requirements` are installed with pip.
     """
 
     module: str
     requirements: tuple[str, ...]
     worker: str
     tasks: int
+    flushes: bool = False  # whether Redis flushes every write to disk
 
 
 PEERS = {
@@ -57,6 +59,39 @@ PEERS = {
         tasks=25_000,
     ),
 }
+_CELERY = Peer(
+    module="bench.peers.celery_results",
+    requirements=PEERS["celery_acks_late"].requirements,
+    worker="celery -A bench.peers.celery_results worker -c 2 -l WARNING --without-mingle",
+    tasks=1_500,
+)
+RESULT_PEERS = {
+    "celery": _CELERY,
+    "celery_flushing": replace(_CELERY, flushes=True),
+    "dramatiq": Peer(
+        module="bench.peers.dramatiq_results",
+        requirements=("dramatiq[redis]==2.0.0",),
+        worker="dramatiq bench.peers.dramatiq_results --processes 2",
+        tasks=5_000,
+    ),
+}
+
+
+def result_figures(peer: Peer) -> dict[str, float]:
+    """Return the peer's round trip and bulk rate. Raises `PeerMissing`."""
+    program, *arguments = peer.worker.split()
+    programs, directory = environment(program, peer.requirements), disk_directory(None)
+    caller = [str(programs / "python"), "-m", "bench.peers.result_caller", peer.module, str(peer.tasks)]
+    try:
+        with Redis(directory, flushes=peer.flushes) as broker:
+            environ = os.environ | {"BENCH_BROKER": broker, "PYTHONPATH": str(ROOT)}
+            with running_worker([str(programs / program), *arguments], environ, directory / "worker.log"):
+                ended = subprocess.run(caller, env=environ, check=True, capture_output=True, timeout=FILL_WITHIN_S)
+        return dict(json.loads(ended.stdout))
+    except subprocess.SubprocessError as error:
+        raise PeerMissing(str(error)) from error
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def noop_tasks_per_s(name: str, *, quick: bool = False) -> float | str:

@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from bench import balance, failover, fairness, lanes, latency, ledger
+from bench import balance, busy_day, failover, fairness, lanes, latency, ledger
 from bench.harness.big_ledger import big_ledger, create_data_directory
 from bench.harness.node_group import NodeGroup
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
@@ -138,3 +138,9 @@ def test_a_real_workload_runs_on_a_node_and_in_a_plain_pool(kafka: str, tmp_path
     [node], _ = on_node([workload], 3.0, kafka, tmp_path)
     assert pool.per_s > 0
     assert node.per_s > 0
+
+
+@pytest.mark.timeout(180)
+def test_thousands_of_tenants_all_run_in_the_busy_day_benchmark(tmp_path: Path, kafka: str) -> None:
+    figures = busy_day.measure("tenants", 0.006, kafka, tmp_path / "node")
+    assert (figures["tenants_refused"], figures["tenants_run_s"] > 0) == (0, True)
