@@ -138,10 +138,17 @@ def purge(
     """
     if not yes and not json_output:
         typer.confirm(f"Cancel all tasks of {subject} that have not started?", abort=True)
-    queued = [one.waiting for one in client.queues().queues if subject == f"handler:{one.handler}"]
-    count = f" (about {queued[0]:,} were queued)" if queued else ""
+    count = "" if json_output else _queued_clause(client, subject)
     view = client.purge(subject, who=who)
     _print_result(view, f"{subject} is purged: all of its tasks that had not started are cancelled{count}", json_output)
+
+
+def _queued_clause(client: Client, subject: str) -> str:
+    try:
+        queues = client.queues().queues
+    except Refused:  # the node is too old to count its queues
+        return ""
+    return "".join(f" (about {one.waiting:,} were queued)" for one in queues if subject == f"handler:{one.handler}")
 
 
 def _limit_value(subject: str, text: str) -> int:

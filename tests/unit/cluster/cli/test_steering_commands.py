@@ -29,6 +29,8 @@ from quorate.cluster.values.views import (
     LaneView,
     LimitsView,
     NodeView,
+    QueuesView,
+    QueueView,
     ReasonView,
     RenameView,
     RunnerView,
@@ -137,6 +139,9 @@ class MemoryNode:
         if value == "taken":
             raise Refused("'taken' belongs to task 5, which has not ended")
         return 4 if value == "order:42" else 0
+
+    def queues(self) -> QueuesView:
+        return QueuesView(queues=(QueueView(handler="pdf", waiting=1200),))
 
     def limits(self) -> LimitsView:
         return LimitsView(numbers=tuple(one for one in self.changes if one.verb == "set"), history=tuple(self.changes))
@@ -271,10 +276,11 @@ def test_a_unique_value_is_freed_or_it_is_said_why_not(api: str) -> None:
     assert json.loads(run("unique", "free", "order:42", "--json", "--api", api)[1]) == {"value": "order:42", "key": 4}
 
 
-def test_a_purge_asks_first(api: str, node: MemoryNode) -> None:
+def test_a_purge_asks_first_and_reports_the_backlog(api: str, node: MemoryNode) -> None:
     ended = CliRunner().invoke(app, ["purge", "handler:pdf", "--api", api], input="n\n")
     assert ended.exit_code == 1
     assert not node.changes
+    assert "about 1,200 were queued" in run("purge", "handler:pdf", "--yes", "--api", api)[1]
 
 
 def test_a_change_that_makes_no_sense_ends_with_2_and_a_sentence(api: str) -> None:
