@@ -44,6 +44,7 @@ navigation = {
         ],
         "Operating a cluster": [
             "operate/production-checklist",
+            "operate/sizing",
             "operate/nodes",
             "operate/deployment",
             "operate/membership",
