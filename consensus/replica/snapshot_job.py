@@ -22,8 +22,8 @@ from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, Sna
 
 LOG = logging.getLogger("quorate.consensus")
 SECTIONS_WAITING_MAX = 16  # submitted to the executor but not yet written
-# A tick serializes one section, which takes a few milliseconds at most. To keep up with a heavy load, it adds one for
-# every so many bytes of entries that the last tick applied.
+# A tick serializes one section, which takes a few milliseconds at most. To keep up with a heavy load, it serializes more
+# in proportion to the entries that the last tick applied.
 APPLIED_BYTES_PER_SECTION = 4096
 RETRY_S = 5.0  # after a full disk
 # A restart replays the entries since the last snapshot, which takes far longer per byte than loading it. So a snapshot

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
 import tests.simulation.machines.node as node_module
 from quorate.consensus import operations
@@ -58,6 +59,9 @@ class StateAtFailure:
     votes: dict[str, tuple[int, str | None]] = field(default_factory=dict)
 
 
+@patch(
+    "quorate.consensus.replica.snapshot_job.REPLAY_BYTES", 1 << 40
+)  # the checkers need the whole log after a restart
 def play(how: str, seed: int) -> int:
     """Run one seed and return the number of lost committed entries. Raises `Missing` or `Violation`."""
     interval, power = MODES[how]
