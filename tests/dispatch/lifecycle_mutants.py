@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, SessionLookup
@@ -21,7 +22,7 @@ from tests.dispatch import operator
 from tests.dispatch.changes import Changes
 from tests.dispatch.mutant import Mutant, Replacement
 from tests.dispatch.options import cancelling, harsh, outlasting, poisoned, retrying
-from tests.dispatch.scenario import ONCE, PLAIN, Submit, retried_twice, silent_borrower, trapped
+from tests.dispatch.scenario import ONCE, PLAIN, Scenario, Submit, retried_twice, silent_borrower, trapped
 from tests.dispatch.workers import Worker
 
 _retry, _mark, _finish, _run = Steps.store_retry, Steps.mark, Steps.finish, Steps.run
@@ -47,6 +48,11 @@ def _fail_first() -> list[Replacement]:
         self._steps.finish(task, is_final=False)
 
     return [(Steps, "store_retry", retry), (TaskLife, "_failed", failed), (TaskLife, "_retry_stored", stored)]
+
+
+def _dying_after_the_effect(seed: int) -> Scenario:
+    base, task = retrying(seed), Submit(ONCE, run_s=0.1, failures=1, fails_by="raise late")
+    return replace(base, submits=[task] * 6, handlers={ONCE: {**base.handlers[ONCE], "retry": None}})
 
 
 def _checks_only(choose: Callable[[LiveTask], Sequence[int]]) -> Replacement:
@@ -174,7 +180,7 @@ LIFECYCLE_MUTANTS = {
     "recovery-forgets-the-dead-keys": Mutant(
         _checks_only(lambda task: () if task.may_have_run else task.record.retry_of),
         "exactly-once effect repeated",
-        retrying,
+        _dying_after_the_effect,
     ),
     "dead-letters-lose-their-order": Mutant((life_driver, "ORDERED_PARTITION", None), "out of order", retrying),
     "offset-before-the-mark": Mutant((Steps, "mark", _complete_before_the_mark), EARLY, harsh),

@@ -190,7 +190,7 @@ class Index:
             self.cached_bytes += subqueue.cached_bytes - bytes_before
             self._adjust_waiting(subqueue, -len(offsets))
             partition = self.partitions[subqueue.origin.assignment]
-            partition.unserved.discard(queue)
+            self.note_turn(queue)
             to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
             # Only records below `end`, where the log ended when this node got the partition, can be suspects.
@@ -204,6 +204,11 @@ class Index:
             if subqueue.uncached:
                 self.to_prefetch.add(subqueue)
         return records
+
+    def note_turn(self, queue: QueueId) -> None:
+        """Note that a queue has had a turn, so that the tenants in an overflow do not wait for it."""
+        for subqueue in self.subqueues_of(queue):
+            self.partitions[subqueue.origin.assignment].unserved.discard(queue)
 
     def take_waiting(self, subqueue: Subqueue, offsets: Iterable[int]) -> BitMap64:
         """Take those of these offsets that are waiting, wherever they are in the subqueue, and return them."""

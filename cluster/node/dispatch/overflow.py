@@ -5,7 +5,7 @@ of their arrival, so only the first of them need one. The tasks of the later one
 has only their offsets and is never dispatched. When few *unserved* tenants are left, the head of the overflow is read
 from Kafka again and sorted by tenant.
 
-A tenant stops counting once one of its tasks was taken, so tenants with long backlogs cannot hold up the overflow.
+A tenant stops counting after its first turn, so neither a long backlog nor a tenant's limit holds up the overflow.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def may_overflow(queue: QueueId) -> bool:
 
 
 class UnservedTenants:
-    """The tenants' queues in one partition from which no task has been taken."""
+    """The tenants' queues in one partition that have not had a turn."""
 
     def __init__(self) -> None:
         self._overflows: dict[QueueId, QueueId] = {}

@@ -349,6 +349,7 @@ class TaskQueues:
             was_reserved = handler_kind in self.tenants.slots_to_reserve(self._now)
             count = min(count, self.tenants.capacity(queue, tenant_limit, self._now))
             if not count:
+                self._index.note_turn(queue)
                 # The call to `capacity` may have requested a share of the tenant's limit for this node. Keep a slot
                 # free until the share is granted, unless one is already reserved.
                 if not was_reserved and handler_kind in self.tenants.slots_to_reserve(self._now):
