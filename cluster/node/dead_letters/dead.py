@@ -173,10 +173,12 @@ class DeadTasks:
         search, until = self._search(dead_filter, min(limit, count)), time.monotonic() + min(SCAN_S, timeout_s / 4)
         with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             records = merge(*map(topic.newest_first, topic.ends), key=attrgetter("stored_ms"), reverse=True)
-            while not search.is_full and (record := next(records, None)) is not None:
+            for scanned, record in enumerate(records if count else ()):
                 search.scan(record)
-                if search.size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
+                if search.size_bytes > PAGE_BYTES_MAX or (scanned > limit and time.monotonic() >= until):
                     return None
+                if search.is_full:
+                    break
             found = list(search.found.values())[::-1]
             omitted = count - len(found) if search.is_full else 0
             return _ScanResult(found=found, cursor="", looked=topic.total, total=topic.total, omitted=omitted)
