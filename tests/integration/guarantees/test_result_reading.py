@@ -138,7 +138,8 @@ def test_a_restart_uses_the_saved_index_only_if_it_is_whole_and_matches_the_topi
     reading, producer, kafka, topic_prefix, tmp_path
 ):
     saved, keys = tmp_path / FILE_NAME, [1, 60_000, 60_001, 60_002]
-    store(producer, topic_prefix, range(1, 60_001))
+    store(producer, topic_prefix, [1])  # alone, so that it gets offset 0
+    store(producer, topic_prefix, range(2, 60_001))
     with reading():
         until(saved.exists, "the index is saved", WITHIN_S)
     content = saved.read_bytes()

@@ -44,7 +44,7 @@ def test_retention_is_set_when_kafka_is_back(kafka, topic_prefix, tmp_path, capl
         adjusted = node.submit(adjust_topics, settings, lambda: 1, stopping)
         producer = TaskProducer(kafka, acks="all", name="test")
         ended.callback(producer.stop)
-        ended.callback(Reader(away, topic_prefix, producer, first_unissued_key=0).results.stop)
+        ended.callback(Reader(away, topic_prefix, producer, tmp_path, first_unissued_key=0).results.stop)
         failures = ("topics_not_looked_at", "results_not_read_yet")
         until(lambda: all(word in caplog.text for word in failures), "both have tried in vain", WITHIN_S)
 
