@@ -16,6 +16,7 @@ from quorate.cluster.chaos.load.limits_and_schedule import end_schedule, release
 from quorate.cluster.chaos.load.submitter import Submitter
 from quorate.cluster.chaos.load.workload import LIMIT, read_effects
 from quorate.cluster.chaos.sandbox import Sandbox
+from quorate.cluster.client.call_parts import key_parts
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import TaskState
@@ -87,7 +88,8 @@ def _await_settled(client: Client, task_types: Mapping[int, TaskType], deadline:
     unsettled = list(task_types)
     while unsettled:
         with suppress(QuorateError):
-            states |= {status.key: status.state for status in client.statuses(unsettled)}
+            for part in key_parts(unsettled):  # each has its own timeout, because it may wait for a slow broker
+                states |= {status.key: status.state for status in client.statuses(part)}
         unsettled = [key for key in unsettled if not is_settled(task_types[key], states.get(key, TaskState.UNKNOWN))]
         if time.monotonic() >= deadline:
             break
