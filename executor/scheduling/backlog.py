@@ -361,7 +361,7 @@ class Backlog:
             self.unblock_queues(usage, now)
 
     def apply_outages(self, now: float) -> None:
-        """Update the rate limits and the size of calls, after an outage has begun, lasted longer or ended."""
+        """Recompute the rate limits and batch sizes. Call this whenever `outages` changes."""
         self.set_limits(self.limits, now)
         for queue in tuple(self._batch_handler_queues):
             self._update_batching(queue)
