@@ -54,6 +54,25 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
             value, end = decoder.raw_decode(text, start)
         except RecursionError:
             raise Refused(f"{file} line {line} is {TOO_DEEP}") from None
-        except ValueError as error:
-            raise Refused(f"{file} line {line} is not valid JSON ({error}): {FORMAT}") from None
+        except json.JSONDecodeError as error:
+            raise Refused(f"{file} {_describe_syntax_error(error, start, line)}") from None
+        except ValueError:  # the only other cause; the decoder does not report its position
+            raise Refused(f"{file} has a number with too many digits, at or after line {line}") from None
         yield line, value
+
+
+def _describe_syntax_error(error: json.JSONDecodeError, start: int, start_line: int) -> str:
+    """Name the line to correct and the fault, for an error in the value that begins at the position `start`."""
+    text, position, fault = error.doc, error.pos, error.msg.removesuffix(" at").removesuffix(" starting")
+    before, after = text[:position].rstrip(), text[position : position + 1]
+    is_array = text[start] == "["
+    if not after or (not is_array and after == "{" and error.colno == 1):
+        # The decoder notices a missing bracket only at the end of the file, or at the next record.
+        return f"line {start_line} is not valid JSON: the {'array' if is_array else 'object'} is never closed"
+    if after in "]}" and before.endswith(","):  # Python 3.13 reports this itself
+        position, fault = len(before) - 1, "Illegal trailing comma"
+    elif fault.startswith("Illegal trailing comma"):
+        fault = "Illegal trailing comma"
+    line, column = text.count("\n", 0, position) + 1, position - text.rfind("\n", 0, position)
+    advice = "" if text[start] in "[{" else f"; {FORMAT}"
+    return f"line {line} is not valid JSON: {fault[0].lower()}{fault[1:]} at column {column}{advice}"

@@ -71,7 +71,7 @@ def submit(
         Path | None,
         typer.Option(
             help="File of tasks, as JSON Lines (one object per line) or a JSON array. Run the same command again to "
-            "resume after an interruption."
+            "resume after an interruption. - reads standard input, which cannot be resumed."
         ),
     ] = None,
     api: ApiOption = None,
@@ -165,24 +165,32 @@ def _report(totals: Totals, tasks: TaskFile, *, json_output: bool) -> None:
                 "resumed": totals.submitted_earlier,
                 "bound": [{"line": line, "key": key} for line, key in totals.duplicate_lines],
                 "refused": [{"line": line, "error": error} for line, error in totals.refused_lines],
-                "state": str(tasks.journal_path),
+                "state": tasks.journal_path and str(tasks.journal_path),
             }
         )
     else:
-        echo(
-            f"{totals.submitted} submitted, {totals.submitted_earlier} submitted earlier; "
-            f"the keys are in {tasks.journal_path}"
-        )
+        keys = f"; the keys are in {tasks.journal_path}" if tasks.journal_path else ""
+        echo(f"{totals.submitted} submitted, {totals.submitted_earlier} submitted earlier{keys}")
         if totals.duplicate_count:
             number, key = totals.duplicate_lines[0]
             echo(
                 f"{counted(totals.duplicate_count, 'duplicate')} skipped because the unique value was taken; "
                 f"the first is {tasks.unit} {number} (task {key})"
             )
+    if not tasks.count:
+        echo("warning: the file contains no tasks", err=True)
     if totals.refused_lines:
         number, error = totals.refused_lines[0]
         raise error_exit(
             f"{counted(totals.refused_count, 'task')} refused, the first at {tasks.unit} {number}: {error}; "
-            "all others were submitted, so correct only the refused tasks, in a new file",
+            f"{_advice_after_refusals(totals, tasks)}",
             EXIT_REFUSED,
         )
+
+
+def _advice_after_refusals(totals: Totals, tasks: TaskFile) -> str:
+    if totals.refused_count == tasks.count:
+        delete = f" and delete {tasks.journal_path}" if tasks.journal_path else ""
+        return f"nothing was submitted, so correct the file{delete}, then submit it again"
+    unused = " (their reserved keys stay unused)" if tasks.journal_path else ""
+    return f"all others were accepted, so put only the refused tasks in a new file{unused}"

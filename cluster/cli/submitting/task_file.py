@@ -11,6 +11,7 @@ file's digest. The tasks are then sent in batches, each identified by the index 
 3. An "acknowledged" record is appended. It lists the lines that created no task, under "refused" or "bound".
 
 A later run skips the acknowledged batches, and sends an interrupted batch again with the keys from the journal.
+Standard input and pipes have no journal, and so cannot be resumed.
 
 "Bound" is the cluster's word for a duplicate: the line's idempotency key (`unique`) already belongs to another task.
 """
@@ -20,6 +21,8 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import sys
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -28,16 +31,20 @@ from typing import IO, Any
 
 from quorate.cluster.cli.submitting.json_input import read_records
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.submitting.json_tasks import task_from_json
+from quorate.cluster.client.submitting.json_tasks import FIELDS, task_from_json
+from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.client.submitting.submit_errors import error_of
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.cluster.values.refusals import predecessor_refusal
+from quorate.cluster.values.refusals import predecessor_refusal, refuse_names, refuse_options
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor.text.text_files import UnreadableFile, decode_text, read_file
 
 BATCH_TASKS = 500  # about 0.1 s per batch: frequent progress updates, but few Raft round trips
 RETRYABLE_CODES = ("unavailable", "resource-exhausted")
 REPORTED_LINES_MAX = 1000  # duplicate or refused lines in the report; the journal has all of them
+CANNOT_RESUME = "a stream cannot be resumed, and submitting it again repeats the stored tasks that have no unique value"
+STANDARD_INPUT = ("-", "/dev/stdin")
+IDENTIFIERS = ("unique", "tenant", "order_key", "kind")  # text options for which an export may have an integer
 
 
 @dataclass(slots=True, kw_only=True)
@@ -78,35 +85,70 @@ def _journal_path(path: Path) -> Path:
     return path.with_name(path.name + ".quorate")
 
 
+def _parse(where: str, record: Any, default_handler: str | None) -> NewTask:
+    """Return a record's task. Beyond the HTTP API's format, accept null, integer identifiers and `kwargs`."""
+    kwargs = None
+    if isinstance(record, dict):
+        given = {name: value for name, value in record.items() if value is not None or name not in FIELDS}
+        integers = {name: str(given[name]) for name in IDENTIFIERS if type(given.get(name)) is int}
+        record = {"handler": default_handler, **given, **integers}
+        kwargs = record.pop("kwargs", None)
+    task = task_from_json(record, where, 'add a "handler" field, or give NAME on the command line')
+    if kwargs is None:
+        return task
+    args = record.get("args", [])
+    if not isinstance(args, list) or not isinstance(kwargs, dict):
+        raise Refused(f"{where}: with kwargs, args must be a list and kwargs an object")
+    try:
+        return replace(task, arguments=call_task(task.handler, tuple(args), kwargs).arguments)
+    except Refused as error:
+        raise Refused(f"{where}: {error}") from None
+
+
+def _check_options(where: str, task: NewTask) -> None:
+    """Raise `Refused` for an option that every node would refuse. Only the nodes know the handlers."""
+    refusal = refuse_names(task.handler, task.priority, [task.handler]) or refuse_options(task, time.time() * 1000)
+    if refusal is not None:
+        raise Refused(f"{where}: {refusal.error}")
+
+
 class TaskFile:
     """A file of tasks, validated on creation. Raises `Refused` for the first invalid line, or `SettingsError`.
 
     Use it as a context manager, which opens the journal, around `submit_rest`.
 
     Attributes:
-        journal_path: The path of the journal.
+        journal_path: The path of the journal, or None if the tasks come from a stream or none was submitted.
         unit: What the records are numbered by in messages: "line", or "item" for a JSON array.
         count: The number of tasks in the file.
     """
 
     def __init__(self, path: Path, *, default_handler: str | None = None) -> None:
-        self.journal_path = _journal_path(path)
-        self.totals = Totals()
-        self._default_handler = default_handler
-        self._journal: IO[str] | None = None
+        is_standard_input = str(path) in STANDARD_INPUT
+        name = "standard input" if is_standard_input else str(path)
         try:
-            content = read_file(path)
-            self.unit, records = read_records(decode_text(content), str(path))
+            content = sys.stdin.buffer.read() if is_standard_input else read_file(path)
+            self.unit, records = read_records(decode_text(content), name)
         except UnreadableFile as error:
-            raise SettingsError(f"{path} {error}") from None
+            raise SettingsError(f"{name} {error}") from None
+        self.journal_path = _journal_path(path) if path.is_file() and not is_standard_input else None
+        self.totals = Totals()
+        self._journal: IO[str] | None = None
+        self._is_resumed = self.journal_path is not None and self.journal_path.exists()
         self._digest = hashlib.sha256(content + (default_handler or "").encode()).hexdigest()
-        # Each task with its line number.
-        self._tasks = [(number, self._parse(f"{path} {self.unit} {number}", record)) for number, record in records]
+        self._tasks: list[tuple[int, NewTask]] = []  # each task with its line number
+        for number, record in records:
+            where = f"{name} {self.unit} {number}"
+            task = _parse(where, record, default_handler)
+            if not self._is_resumed:  # a partly submitted file cannot be corrected, so the nodes refuse such a line
+                _check_options(where, task)
+            self._tasks.append((number, task))
         self.count = len(self._tasks)
         self._reserved_keys: dict[int, list[int]] = {}  # by the index of the batch's first task
         self._acknowledged_batches: set[int] = set()  # the index of each one's first task
         self._refused_earlier: list[tuple[int, str]] = []  # (line number, error) from the journal
-        self._load()
+        if self._is_resumed:
+            self._load()
 
     @property
     def acknowledged_count(self) -> int:
@@ -114,15 +156,25 @@ class TaskFile:
         return sum(len(self._reserved_keys[start]) for start in self._acknowledged_batches)
 
     def __enter__(self) -> TaskFile:
-        is_new = not self.journal_path.exists()
-        self._journal = self.journal_path.open("a", encoding="utf-8")
-        if is_new:
+        if self.journal_path is None:
+            return self
+        try:
+            self._journal = self.journal_path.open("a", encoding="utf-8")
+        except OSError as error:
+            raise SettingsError(
+                f"{self.journal_path} cannot be written ({error.strerror}): it records the progress of the submit, so "
+                "copy the task file to a writable directory"
+            ) from None
+        if not self._is_resumed:
             self._write({"format": 1, "digest": self._digest, "tasks": self.count})
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        self._close_journal()
+
+    def _close_journal(self) -> None:
         if self._journal is not None:
             self._journal.close()
 
@@ -154,12 +206,17 @@ class TaskFile:
             lines_without_task = self._add_to_totals(list(zip(numbers, answers, strict=True)))
             self._write({"acknowledged": start} | {name: lines for name, lines in lines_without_task.items() if lines})
             yield len(batch)
+        if self.journal_path is not None and not self._is_resumed and self.totals.refused_count == self.count:
+            self._close_journal()
+            self.journal_path.unlink()  # it lists no task, and would only prevent a submit of the corrected file
+            self.journal_path = None
 
     def _add_to_totals(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
         """Add a batch to the totals, and return its duplicate and refused lines. Raises on a temporary refusal."""
         for number, answer in answered:
             if answer.code in RETRYABLE_CODES:
-                message = f"{self.unit} {number}: {answer.error}: run the same command again to continue"
+                advice = "run the same command again to continue" if self.journal_path else CANNOT_RESUME
+                message = f"{self.unit} {number}: {answer.error}: {advice}"
                 raise error_of(replace(answer, error=message))
         totals = self.totals
         duplicates = [(number, answer.key) for number, answer in answered if answer.was_bound]
@@ -174,15 +231,9 @@ class TaskFile:
         self.totals.refused_count += len(refused)
         self.totals.refused_lines += refused[: REPORTED_LINES_MAX - len(self.totals.refused_lines)]
 
-    def _parse(self, where: str, record: Any) -> NewTask:
-        if isinstance(record, dict):
-            record.setdefault("handler", self._default_handler)
-        return task_from_json(record, where, 'add a "handler" field, or give NAME on the command line')
-
     def _load(self) -> None:
         """Restore the progress of earlier runs from the journal, and remove a truncated last record."""
-        if not self.journal_path.exists():
-            return
+        assert self.journal_path is not None
         lines = self.journal_path.read_text(encoding="utf-8").split("\n")
         torn = lines.pop()  # empty, or a record truncated by a crash, whose batch will be sent again
         if not lines:
@@ -212,6 +263,8 @@ class TaskFile:
             self.journal_path.write_text(complete_lines, encoding="utf-8")
 
     def _write(self, record: dict[str, Any]) -> None:
+        if self.journal_path is None:
+            return
         assert self._journal is not None, "use it as a context manager"
         self._journal.write(json.dumps(record) + "\n")
         self._journal.flush()

@@ -90,7 +90,7 @@ def test_no_answering_node_ends_with_3() -> None:
         ('{"args": []}', "line 2 names no handler"),
         ('{"handler": "x", "args": 1}', "line 2: args must be"),
         ('{"handler": "x", "delay": 1}', "line 2 has the unknown field 'delay'"),
-        ('{"handler": "x", "unique": 7}', "line 2: unique must be a string"),
+        ('{"handler": "x", "unique": 7.5}', "line 2: unique must be a string"),
         ('{"handler": "x", "unique_for_s": [7]}', "line 2: unique_for_s must be a number"),
         ('{"handler": "x", "unique_for_s": "soon"}', "line 2: unique_for_s is 'soon', which is not a duration"),
         ('{"handler": "x", "guarantee": "twice"}', "line 2: guarantee 'twice': use one of"),

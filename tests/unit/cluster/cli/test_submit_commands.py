@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 from collections.abc import Iterator, Sequence
 from datetime import datetime
@@ -282,3 +283,98 @@ def test_no_task_option_is_ignored_beside_a_file(address: str, option: tuple[str
     code, _, why = quorate(address, "submit", "--file", "tasks.jsonl", *option)
     assert code == 2
     assert f"{option[0]} and --file" in why
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        ("[\nT,\nT\nT\n]\n", "line 4 is not valid JSON: expecting ',' delimiter at column 1"),
+        ("[\nT,\nT,\n]\n", "line 3 is not valid JSON: illegal trailing comma at column 19"),
+        ("\n[\nT,\nT\n", "line 2 is not valid JSON: the array is never closed"),
+        ('[\nT,\n{"handler": pay}\n]', "line 3 is not valid JSON: expecting value at column 13"),
+        ('T\n{"handler": "pay"\nT\n', "line 2 is not valid JSON: the object is never closed"),
+        ('T\n{\n "handler": "pay",\n}\n', "line 3 is not valid JSON: illegal trailing comma at column 18"),
+        ('T\n{"handler": "pay', "line 2 is not valid JSON: unterminated string at column 13"),
+    ],
+)
+def test_a_syntax_error_names_the_one_line_to_correct(address: str, tmp_path: Path, content: str, said: str) -> None:
+    (path := tmp_path / "tasks").write_text(content.replace("T", '{"handler": "pay"}'))
+    assert quorate(address, "submit", "--file", str(path)) == (2, "", f"quorate: {path} {said}\n")
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"priority": "High"}, "priority 'High': use one of high, normal, low"),
+        ({"delay_s": 5, "when_due": "later"}, "when_due 'later': use one of run, requeue"),
+        ({"delay_s": 5, "at": "2027-01-31T08:00Z"}, "a delay and a time were both given: use one"),
+        ({"delay_s": 5, "order_key": "a"}, "order_key cannot be combined with a delay"),
+        ({"unique": "u" * 1001}, "the unique value has 1001 characters"),
+        ({"args": {"a": 1}, "kwargs": {"b": 2}}, "with kwargs, args must be a list and kwargs an object"),
+        ({"unique": True}, "unique must be a string"),
+    ],
+)
+def test_an_invalid_option_refuses_the_file_before_any_key_is_reserved(
+    node: MemoryNode, address: str, tmp_path: Path, options: dict[str, object], said: str
+) -> None:
+    (path := tmp_path / "tasks").write_text("{}\n" + json.dumps(options))
+    code, _, why = quorate(address, "submit", "pay", "--file", str(path))
+    assert (code, node.reserve(1, timeout_s=1).start, [*tmp_path.iterdir()]) == (2, 1, [path])
+    assert why.startswith(f"quorate: {path} line 2: {said}")
+
+
+def test_a_submit_that_an_earlier_version_started_resumes_despite_an_invalid_option(
+    node: MemoryNode, address: str, tmp_path: Path
+) -> None:
+    (path := tmp_path / "tasks").write_text('{"handler": "pay"}\n{"handler": "pay", "priority": "High"}\n')
+    head = {"format": 1, "digest": hashlib.sha256(path.read_bytes()).hexdigest(), "tasks": 2}
+    (tmp_path / "tasks.quorate").write_text(json.dumps(head) + '\n{"drawn": 0, "keys": [7, 8]}\n')
+    quorate(address, "submit", "--file", str(path))
+    assert node.stored[0].key == 7
+
+
+def test_a_task_file_may_have_nulls_integer_identifiers_and_kwargs(
+    node: MemoryNode, address: str, tmp_path: Path
+) -> None:
+    lines = [
+        {"handler": None, "args": None, "kwargs": None, "priority": None, "delay_s": None, "at": None},
+        {"unique": 1042, "tenant": 7, "order_key": 0, "args": [None], "kwargs": {"to": "ann"}},
+    ]
+    (path := tmp_path / "tasks").write_text(json.dumps(lines))
+    assert quorate(address, "submit", "pay", "--file", str(path))[0] == 0
+    assert [
+        (task.handler, task.priority, task.unique, task.tenant, task.order_key, decode_arguments(task.arguments))
+        for task in node.stored
+    ] == [("pay", "normal", "", "", "", ([], {})), ("pay", "normal", "1042", "7", "0", ([None], {"to": "ann"}))]
+
+
+def test_a_file_whose_tasks_were_all_refused_can_be_corrected_and_submitted_again(address: str, tmp_path: Path) -> None:
+    (path := tmp_path / "tasks").write_text('{"guarantee": "at-most-once"}\n' * 3)
+    code, said, why = quorate(address, "submit", "picky", "--file", str(path))
+    assert (code, said, [*tmp_path.iterdir()]) == (2, "0 submitted, 0 submitted earlier\n", [path])
+    assert why.endswith("; nothing was submitted, so correct the file, then submit it again\n")
+    path.write_text("{}\n" * 3)
+    assert quorate(address, "submit", "picky", "--file", str(path))[1].startswith("3 submitted")
+
+
+def test_tasks_are_read_from_standard_input(
+    node: MemoryNode, address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    ended = CliRunner().invoke(app, ["submit", "pay", "--file", "-", "--api", address], input="{}\n{}\n")
+    assert (ended.exit_code, ended.stdout) == (0, "2 submitted, 0 submitted earlier\n")
+    assert (len(node.stored), [*tmp_path.iterdir()]) == (2, [])
+
+
+def test_an_empty_task_file_gives_a_warning_and_leaves_no_journal(address: str, tmp_path: Path) -> None:
+    (path := tmp_path / "tasks").write_text("\n")
+    code, _, said = quorate(address, "submit", "--file", str(path))
+    assert (code, said.splitlines()[-1], [*tmp_path.iterdir()]) == (0, "warning: the file contains no tasks", [path])
+
+
+def test_a_journal_that_cannot_be_written_is_reported(address: str, tmp_path: Path) -> None:
+    (path := tmp_path / "tasks").write_text("{}\n")
+    (tmp_path / "tasks.quorate").symlink_to(tmp_path / "missing" / "journal")
+    code, _, why = quorate(address, "submit", "pay", "--file", str(path))
+    assert code == 2
+    assert "tasks.quorate cannot be written (No such file or directory)" in why
