@@ -34,7 +34,7 @@ WARM_TASKS = 600
 FRACTION_BEFORE_KILL = 1 / 3
 POLL_INTERVAL_S = 0.005
 STARTED_WITHIN_S = 30.0
-DONE_WITHIN_S = 60.0  # as in the comparison with other task queues in docs/develop/figures.md
+DONE_WITHIN_S = 60.0
 FINAL = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED)
 HANDLERS = {"at_least_once": "work_repeatable", "exactly_once": "work_once"}
 

@@ -59,6 +59,7 @@ group.consumer.min.session.timeout.ms=3000
 group.consumer.session.timeout.ms=6000
 group.consumer.min.heartbeat.interval.ms=500
 group.consumer.heartbeat.interval.ms=1000
+# A killed broker serves again only after its previous session has expired.
 broker.session.timeout.ms=3000
 broker.heartbeat.interval.ms=500
 """

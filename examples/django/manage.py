@@ -1,4 +1,15 @@
-"""A Django shop whose orders are shipped by a task after they are committed. See docs/use/outbox.md for how to run it."""
+"""A Django shop whose orders are shipped by a task after they are committed.
+
+Run these commands in this directory:
+
+    python manage.py migrate
+    quorate up --dir ./here --handlers shop.handlers
+    export QUORATE_API=127.0.0.1:21002          # use the address that `quorate up` printed
+    python manage.py quorate_outbox &
+    python manage.py runserver &
+    curl -d item=book localhost:8000/orders     # {"order": 1, "task": 129}
+    curl localhost:8000/orders/1                # {"item": "book", "shipped": true}
+"""
 
 import os
 import sys

@@ -57,7 +57,7 @@ def columns_of(records: Sequence[Message]) -> tuple[list[int], list[bytes], list
 
 def next_messages(consumer: Consumer, timeout_s: float) -> list[Message]:
     """Wait for one message, and return it together with those that have already arrived."""
-    first = consumer.poll(timeout_s)
+    first = consumer.poll(timeout_s)  # `consume` with a timeout would wait for a full batch
     return [] if first is None else [first, *consumer.consume(BATCH_RECORDS - 1, 0)]
 
 
