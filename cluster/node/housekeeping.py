@@ -111,6 +111,7 @@ class Housekeeping:
             delayed=self._topics.delayed,
             dead=self._dead.unsettled_count() or 0,
             has_waiters=self._flow.has_waiters,
+            not_upgraded=self._others.not_upgraded(),
             progress={
                 one.key: ProgressView(done=one.done, total=one.total, note=one.note)
                 for one in self._reports.newest(PROGRESS_MAX)

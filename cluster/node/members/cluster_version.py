@@ -21,6 +21,8 @@ VERSION_OPCODE = 69
 LEGACY_VERSION = 2  # of a cluster that has not switched
 CLUSTER_VERSION = 3
 LINK_PROTOCOL = 2  # spoken by nodes that support CLUSTER_VERSION
+# The `protocol_min` of a table that has applied a command which version 0.4 added. See `OtherNodes.not_upgraded`.
+LINK_PROTOCOL_0_4 = 3
 
 
 def switch_command() -> list[Any]:

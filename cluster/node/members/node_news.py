@@ -54,6 +54,7 @@ class NodeNews:
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
+        not_upgraded: The result of `OtherNodes.not_upgraded`, or None if the node does not report it.
     """
 
     name: str = ""
@@ -74,6 +75,7 @@ class NodeNews:
     delayed: int | None = None
     dead: int = 0
     has_waiters: bool = False
+    not_upgraded: Sequence[str] | None = None
 
 
 def encode_news(news: NodeNews) -> bytes:
@@ -87,6 +89,7 @@ def encode_news(news: NodeNews) -> bytes:
         "name": news.name,
         "api": news.api,
         "waiters": news.has_waiters,
+        "not_upgraded": news.not_upgraded,
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "absent": list(news.absent[:HANDLERS_MAX]),
@@ -162,6 +165,7 @@ def decode_news(status: bytes) -> NodeNews:
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
+            not_upgraded=None if data.get("not_upgraded") is None else tuple(map(str, data["not_upgraded"])),
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))

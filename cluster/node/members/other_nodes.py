@@ -6,6 +6,7 @@ receives them.
 
 from __future__ import annotations
 
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.consensus import KeyService
@@ -29,6 +30,24 @@ class OtherNodes:
     def directory(self) -> HandlerDirectory:
         """Return the other nodes' handlers, as of the last `refresh`."""
         return self._directory
+
+    def not_upgraded(self) -> list[str]:
+        """Return the nodes that run, or may run, a version before 0.4.
+
+        The first use of a command that 0.4 added must wait until there are none, because it shuts them out. A node
+        that is down does not count once its session has closed.
+        """
+        ledger, own = self._ledger, self._ledger.statistics().node
+        protocols = ledger.peer_protocols()
+        found = {peer for peer, protocol in protocols.items() if protocol < LINK_PROTOCOL_0_4}
+        if own in ledger.members():
+            return sorted(found | {each.node for each in ledger.sessions() if each.open} - {own, *protocols})
+        # A non-voting node is connected only to the voters, so it relies on their reports.
+        statuses = ledger.peer_status()
+        for voter in protocols:
+            reported = decode_news(statuses[voter][1]).not_upgraded if voter in statuses else None
+            found.update([voter] if reported is None else reported)
+        return sorted(found - {own})
 
     def refresh(self) -> list[NodeNews]:
         """Update the directory, and return the current statuses of connected nodes, newest first.

@@ -72,7 +72,7 @@ def test_a_caller_is_refused_by_name(hello: Hello, certified: set[str] | None, r
         (Welcome(own=replace(PEER, cluster="d"), protocol=2), None, Reason.ANOTHER_CLUSTER),
         (Welcome(own=replace(PEER, node="z:1"), protocol=2), None, Reason.ANOTHER_NODE),
         (Welcome(own=replace(PEER, format=9), protocol=2), None, Reason.FORMAT),
-        (Welcome(own=PEER, protocol=3), None, Reason.FORMAT),
+        (Welcome(own=PEER, protocol=9), None, Reason.FORMAT),
         (Welcome(own=PEER, protocol=2), {"quorate:a:1"}, Reason.CERTIFICATE),
     ],
 )
