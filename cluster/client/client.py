@@ -198,6 +198,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
 
         - `priority`: `"high"`, `"normal"` (the default) or `"low"`. It orders tasks within a lane.
         - `tenant`: Tenant ID, used for fair scheduling and per-tenant limits.
+        - `cost`: The units that the task uses of its handler's weighted limits, such as its tokens. The default is 1.
         - `order_key`: Tasks with the same order key, of at most 1,000 characters, run one at a time in the order of their
           submits. It cannot be combined with `delay_s` or `at`.
         - `kind`: A category of the handler's work whose cost is measured separately, at most 100 characters.

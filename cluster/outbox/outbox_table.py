@@ -28,7 +28,7 @@ from typing import Any, NamedTuple
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_not_ordered
+from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_invalid_cost, why_not_ordered
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 
@@ -244,4 +244,5 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         return None
     times = parsed.get("at_ms", 0), parsed.get("expires_ms", 0)
     has_valid_times = all(isinstance(time_ms, int) and time_ms.bit_length() <= 64 for time_ms in times)
-    return parsed if has_valid_times and isinstance(parsed.get("order_key", ""), str) else None
+    has_valid_options = isinstance(parsed.get("order_key", ""), str) and not why_invalid_cost(parsed.get("cost", 1))
+    return parsed if has_valid_times and has_valid_options else None

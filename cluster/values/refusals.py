@@ -19,6 +19,7 @@ from hashlib import blake2b
 
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.envelope import (
+    COST,
     EXPIRES,
     KEY_MAX,
     METADATA,
@@ -32,7 +33,7 @@ from quorate.cluster.values.formats.envelope import (
     valid_trace,
 )
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, NewTask, Submitted
+from quorate.cluster.values.task import COST_MAX, UNIQUE_FOR_MIN_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 
@@ -65,14 +66,14 @@ def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitt
 
 
 def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
-    """Return a refusal if the task's unique value, order key, delay or expiry is invalid."""
+    """Return a refusal if the task's unique value, order key, cost, delay or expiry is invalid."""
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
     if task.unique and not UNIQUE_FOR_MIN_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
         error = f"unique_for_s is {task.unique_for_s:g}: use 0.001 to {UNIQUE_FOR_MAX_S:g} seconds"
         return Submitted(key=task.key, error=error, code="invalid")
-    if reason := why_not_ordered(task):
+    if reason := why_not_ordered(task) or (task.cost != 1 and why_invalid_cost(task.cost)):
         return Submitted(key=task.key, error=reason, code="invalid")
     try:
         times_of(task, now_ms)
@@ -91,6 +92,12 @@ def why_not_ordered(task: NewTask) -> str:
             "with its order key: delay a task without an order key that submits this one"
         )
     return ""
+
+
+def why_invalid_cost(cost: object) -> str:
+    """Return the error message if this is not a valid cost, otherwise ""."""
+    is_valid = type(cost) is int and 1 <= cost <= COST_MAX
+    return "" if is_valid else f"cost={cost!r:.50}: expected a whole number from 1 to {COST_MAX:,}"
 
 
 def order_digest(order_key: str) -> int:
@@ -162,6 +169,8 @@ def encode_new_task(
         options = {**options, TENANT: tenant_digest(task.tenant)}
     if task.order_key:
         options = {**options, ORDER: order_digest(task.order_key)}
+    if task.cost != 1:
+        options = {**options, COST: task.cost}
     if expires_ms:
         options = {**options, EXPIRES: expires_ms}
     if task.trace and (trace := valid_trace(task.trace)):

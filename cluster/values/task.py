@@ -20,6 +20,7 @@ from quorate.cluster.values.definition import about
 
 UNIQUE_VALUE = "unique:"  # prefix of submitted values in the ledger, which then cannot collide with internal ones
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
+COST_MAX = 10**12
 UNIQUE_FOR_MIN_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
 
 
@@ -108,6 +109,7 @@ class NewTask:
     order_key: str = field(
         default="", metadata=about("Tasks with the same order key run one at a time, in the order of their submits.")
     )
+    cost: int = field(default=1, metadata=about("Units that the task uses of its handler's weighted limits."))
 
 
 TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)

@@ -61,6 +61,7 @@ def submit(
     priority: Annotated[str, typer.Option(help=help_of(NewTask, "priority"))] = "normal",
     tenant: Annotated[str, typer.Option(metavar="NAME", help=help_of(NewTask, "tenant"))] = "",
     order_key: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "order_key"))] = "",
+    cost: Annotated[int, typer.Option(help=help_of(NewTask, "cost"))] = 1,
     key: Annotated[
         int,
         typer.Option(
@@ -99,6 +100,7 @@ def submit(
                     "--expires": expires_s,
                     "--tenant": tenant,
                     "--order-key": order_key,
+                    "--cost": cost != 1,
                     "--key": key,
                 }
             )
@@ -123,6 +125,7 @@ def submit(
             expires_s=expires_s,
             tenant=tenant,
             order_key=order_key,
+            cost=cost,
         )
         with client_for(api, directory, keys_block=1) as client:
             (answer,) = client.submit_tasks([replace(task, key=key)])

@@ -19,7 +19,7 @@ from quorate.executor.encoding.plain_values import DEPTH_MAX
 # The names of the options that take text, and of those that take a duration
 TEXTS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, str))
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))
-FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at")
+FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost")
 TOO_DEEP = f"nested deeper than {DEPTH_MAX} levels; flatten it"
 
 
@@ -47,6 +47,7 @@ def task_from_json(record: Any, where: str, if_no_handler: str = 'add a "handler
     try:
         options: dict[str, Any] = {name: _text(record[name], name) for name in TEXTS if name in record}
         options |= {name: _seconds(record[name], name) for name in SECONDS if name in record}
+        options |= {"cost": record["cost"]} if "cost" in record else {}
         at = read_moment(_text(record["at"], "at")) if "at" in record else None
         return new_task(_text(record["handler"], "handler"), arguments, at=at, **options)
     except Refused as error:

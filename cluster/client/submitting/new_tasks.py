@@ -20,6 +20,7 @@ from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
+from quorate.cluster.values.refusals import why_invalid_cost
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import wall_ms
@@ -45,6 +46,7 @@ class SharedOptions(TypedDict, total=False):
     expires_s: float
     tenant: str
     order_key: str
+    cost: int
 
 
 class TaskOptions(SharedOptions, total=False):
@@ -162,7 +164,10 @@ def call_task(
         raise Refused(_unknown_option_message(min(unknown)))
     for name, value in fields.items():  # checked here, so that one invalid task cannot fail a whole batch
         is_duration = name.endswith("_s")
-        if not isinstance(value, (int, float) if is_duration else str):
+        if name == "cost":
+            if reason := why_invalid_cost(value):
+                raise Refused(reason)
+        elif not isinstance(value, (int, float) if is_duration else str):
             raise Refused(f"{name}={value!r}: expected {'seconds as a number' if is_duration else 'text'}")
     if fields.get("unique_for_s") == 0:
         fields["unique_for_s"] = UNIQUE_FOR_MIN_S  # on the wire, 0 would mean the default window

@@ -49,6 +49,7 @@ GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differ
 ORIGINAL_GUARANTEE = "asked"
 TENANT = "tenant"  # the digest of the tenant ID; omitted if the record's queue header has it (`log_record.py`)
 ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
+COST = "cost"  # the units that the task uses of weighted limits; omitted if it is 1
 FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
 TRACE = "trace"  # the `traceparent` of the span that submitted it
 METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
@@ -92,6 +93,12 @@ class Envelope:
         """The digest of the order key, or 0 if there is none."""
         found = self.options.get(ORDER, 0)
         return found if type(found) is int and 0 < found <= KEY_MAX else 0
+
+    @property
+    def cost(self) -> int:
+        """The units that the task uses of each weighted limit."""
+        found = self.options.get(COST, 1)
+        return found if type(found) is int and found > 0 else 1
 
     @property
     def trace(self) -> str:

@@ -98,6 +98,7 @@ def _schemas() -> Json:
         ),
         **{option.name: _option(option) for option in TASK_OPTIONS if option.name in (*TEXTS, *SECONDS)},
         "at": _value("string", help_of(NewTask, "at_ms"), format="date-time"),
+        "cost": _value("integer", help_of(NewTask, "cost"), minimum=1, default=1),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},
     }
     progress = _object(

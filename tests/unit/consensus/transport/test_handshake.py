@@ -43,7 +43,7 @@ HELLO = Hello(own=PEER, to="a:1")
 def test_a_node_of_the_same_cluster_is_welcome() -> None:
     assert answer_hello(HELLO, OWN, None) == Welcome(own=OWN, protocol=OWN.protocol_max)
     assert answer_hello(HELLO, OWN, {"quorate:b:1"}) == Welcome(own=OWN, protocol=OWN.protocol_max)
-    assert answer_welcome(Welcome(own=PEER, protocol=2), OWN, "b:1", None) == Confirm()
+    assert answer_welcome(Welcome(own=PEER, protocol=OWN.protocol_max), OWN, "b:1", None) == Confirm()
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_a_caller_is_refused_by_name(hello: Hello, certified: set[str] | None, r
         (Welcome(own=replace(PEER, node="z:1"), protocol=2), None, Reason.ANOTHER_NODE),
         (Welcome(own=replace(PEER, format=9), protocol=2), None, Reason.FORMAT),
         (Welcome(own=PEER, protocol=9), None, Reason.FORMAT),
-        (Welcome(own=PEER, protocol=2), {"quorate:a:1"}, Reason.CERTIFICATE),
+        (Welcome(own=PEER, protocol=OWN.protocol_max), {"quorate:a:1"}, Reason.CERTIFICATE),
     ],
 )
 def test_who_was_called_is_refused_by_name(welcome: Welcome, certified: set[str] | None, reason: Reason) -> None:
