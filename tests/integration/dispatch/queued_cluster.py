@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -25,6 +24,7 @@ from tests.waiting import until
 WITHIN_S = 60.0
 VOTERS = ("node1", "node2", "node3")
 CACHE_MB = 8
+REPORTED_MAX = 20
 
 
 class Start(NamedTuple):
@@ -106,7 +106,11 @@ class QueuedCluster:
     def finish(self, keys: Sequence[int]) -> None:
         """Wait for these tasks, and check that each of them started exactly once."""
         self.client.wait(keys, WITHIN_S)
-        assert Counter(start.key for start in self.starts(keys)) == dict.fromkeys(keys, 1)
+        nodes: dict[int, list[str]] = {key: [] for key in keys}
+        for start in self.starts(keys):
+            nodes[start.key].append(start.node)
+        wrong = {key: names for key, names in nodes.items() if len(names) != 1}
+        assert not wrong, self._describe(wrong)
 
     def starts(self, keys: Sequence[int]) -> list[Start]:
         """Return the starts of these tasks in the order in which they happened."""
@@ -141,6 +145,16 @@ class QueuedCluster:
 
     def owned(self, name: str) -> set[int]:
         return owned(Path(self.nodes[name]["data_dir"]) / "node.log")
+
+    def _describe(self, wrong: dict[int, list[str]]) -> str:
+        """Return where these tasks started and how they ended, and the last lines of each node's log."""
+        statuses = self.client.statuses(list(wrong)[:REPORTED_MAX])
+        lines = [f"{len(wrong)} tasks did not start exactly once"]
+        lines += [f"key {one.key} is {one.state.value} and started on {wrong[one.key]}" for one in statuses]
+        for name, node in self.nodes.items():
+            if (log := Path(node["data_dir"]) / "node.log").exists():
+                lines += [f"{name}: {line}" for line in log.read_text().splitlines()[-REPORTED_MAX:]]
+        return "\n".join(lines)
 
     def _backlog(self) -> int:
         views = self.client.lanes()  # omits the nodes that reply late

@@ -260,7 +260,8 @@ def test_a_new_owner_starts_from_the_checkpoint(cluster: QueuedCluster, tmp_path
     cluster.limit("handler:bulk")
     store_in_doubt(cluster, [doubted], tmp_path)
     cluster.store("bulk", paused)
-    cluster.store("mail", finished)
+    # Without claims, at-least-once tasks start again if a busy machine stalls their owner until it is evicted.
+    cluster.store("mail", finished, **{CLAIMED: True})
     cluster.finish(finished)
     last = last_task_offset(cluster, partition)
 
