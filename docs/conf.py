@@ -31,6 +31,7 @@ navigation = {
             "use/retries",
             "use/deduplication",
             "use/ordering",
+            "use/debouncing",
             "use/delays-and-schedules",
             "use/cancellation",
             "use/outbox",

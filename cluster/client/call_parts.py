@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from itertools import accumulate
 
 from quorate.cluster.rpc import wire
-from quorate.cluster.values.similar_tasks import has_order_key, select, sizes_of
+from quorate.cluster.values.similar_tasks import must_arrive_in_order, select, sizes_of
 from quorate.cluster.values.task import NewTask
 
 CONCURRENT_CALLS = 3  # per bulk submit: one being built, one in transit and one being answered
@@ -24,9 +24,9 @@ def key_parts(keys: Sequence[int]) -> list[list[int]]:
 def submit_parts(tasks: Sequence[NewTask]) -> list[Sequence[NewTask]]:
     """Split tasks into parts for concurrent calls, so that one is built while a node processes another.
 
-    Tasks with an order key must arrive in order, so they stay in one part.
+    Tasks with an order key or a debounce key must arrive in order, so they stay in one part.
     """
-    if has_order_key(tasks):
+    if must_arrive_in_order(tasks):
         return [tasks]
     return [tasks[start : start + wire.TASKS_MAX] for start in range(0, len(tasks), wire.TASKS_MAX)]
 

@@ -201,6 +201,10 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         - `cost`: The units that the task uses of its handler's weighted limits, such as its tokens. The default is 1.
         - `order_key`: Tasks with the same order key, of at most 1,000 characters, run one at a time in the order of their
           submits. It cannot be combined with `delay_s` or `at`.
+        - `debounce_key`: Submits of one handler with the same debounce key, of at most 1,000 characters, share one task
+          until it starts. The last submit sets its arguments and restarts its delay. Such tasks never run concurrently.
+        - `max_delay_s`: The longest delay of a debounced task, counted from its first submit. The default, 0, means no
+          limit.
         - `kind`: A category of the handler's work whose cost is measured separately, at most 100 characters.
         - `unique`: An idempotency key for deduplication, at most 1,000 characters. Submits with the same value, to any
           node, are one task.

@@ -71,7 +71,7 @@ class TaskHandle(_Handle[BlockingClient, Returned]):
     Attributes:
         key: The task's unique ID. Store it to look up the task later, for example with `Client.result`.
         is_new: `False` if the submit was a duplicate: its `unique` value already had a task, and this handle refers to
-            that task.
+            that task. Also `False` if a debounced submit joined an existing task.
     """
 
     __slots__ = ()

@@ -18,6 +18,7 @@ from quorate.consensus import Table
 
 def new_tables() -> list[Table]:
     """Return an empty instance of each table."""
+    orders = OrderTable()
     return [
         LimitsTable(),
         LabelsTable(),
@@ -25,5 +26,6 @@ def new_tables() -> list[Table]:
         CancelsTable(),
         VersionTable(),
         PartitionsTable(),
-        OrderTable(),
+        orders,
+        orders.bursts,
     ]

@@ -109,7 +109,7 @@ class Node(NodeApi):
             tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
             insecure=settings.insecure,
             joining=settings.join,
-            tables=[limits.table, labels.table, schedules, cancels, version, partitions, orders],
+            tables=[limits.table, labels.table, schedules, cancels, version, partitions, orders, orders.bursts],
             on_failure=self.fail,
             bind=settings.bound(settings.listen),
             outwait_previous_session=self._remote_leases.is_set,

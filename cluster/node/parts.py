@@ -29,7 +29,7 @@ from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.node.delays.delay_indexer import DelayIndexer
-from quorate.cluster.node.delays.delay_lookup import DelayLookup, is_confirmed
+from quorate.cluster.node.delays.delay_lookup import DelayLookup, is_record_replaced
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.node.delays.early_runs import EarlyRuns
@@ -67,6 +67,7 @@ from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.node.schedules.scheduler import Scheduler
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.explanations import Explanations
@@ -179,6 +180,7 @@ class Parts:
             kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=shared_consumer, watch=watch
         )
         self._flow = flow = FlowThread(context, scanner, durable, core.inbox, history_buffer, failed=failed)
+        is_replaced = partial(is_record_replaced, ledger, core.orders.bursts)
         self._delayer = Delayer(
             kafka,
             prefix,
@@ -191,6 +193,7 @@ class Parts:
             failed=failed,
             watch=watch,
             is_refused=lambda handler: handler in self.api.submits.cluster_backlog().filling,
+            is_replaced=is_replaced,
         )
         self._partition_keeper = PartitionKeeper(
             settings.listen,
@@ -234,12 +237,21 @@ class Parts:
             writes_task_log=upgrade.writes_task_log,  # whether tasks go to the task topic, or to the legacy topics
             may_issue_keys=self._ownership.is_confirmed.wait,
             absent=lambda: absent_handlers.day_by_handler,
+            debounced=DebouncedSubmits(
+                prefix,
+                ledger,
+                durable,
+                core.orders.bursts,
+                other_nodes,
+                cancelling=lambda: core.cancels.state.unwanted,
+                rules=limits.rules,
+            ),
         )
         self._history = TaskHistory(
             kafka, prefix, prompt, history_buffer, node=settings.name, is_kept=settings.history_mb > 0
         )
-        delay_lookup = DelayLookup(kafka, prefix, partial(is_confirmed, ledger), watch)  # finds delayed tasks by ID
-        delayed = DelayedTasks(kafka, prefix, ledger)  # lists them by due time
+        delay_lookup = DelayLookup(kafka, prefix, is_replaced, watch)  # finds delayed tasks by ID
+        delayed = DelayedTasks(kafka, prefix, ledger, is_replaced)  # lists them by due time
         dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable, other_nodes)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
         doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision

@@ -30,6 +30,7 @@ from quorate.cluster.outbox.database import database_of
 from quorate.cluster.outbox.outbox_table import TABLE, OutboxRow, OutboxTable, row_of, row_values
 from quorate.cluster.outbox.relay import KEYS_S, Relay
 from quorate.cluster.values.errors import QuorateError, Refused
+from quorate.cluster.values.similar_tasks import must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted
 from quorate.executor import Context
 
@@ -112,7 +113,7 @@ class Outbox:
         Returns:
             The task's key, or `None` if no node issued one within a second. In that case the task is still written, the
             relay assigns a key, and the handler can read it from `context.key`. If the `unique` value already has a
-            task, only that task runs, and the returned key is never used.
+            task, only that task runs, and the returned key is never used. For a debounced task, the result is `None`.
 
         Raises:
             Refused: The connection is unsupported or has no open transaction, the arguments cannot be serialized, or an
@@ -243,7 +244,7 @@ class Outbox:
         now_ms, random_bits = time.time() * 1000, secrets.randbits(48)
         database = database_of(connection)
         # Tasks that share an order key run in the order of their row IDs, so new IDs must follow the newest one.
-        is_ordered = any(task.order_key for task in tasks)
+        is_ordered = must_arrive_in_order(tasks)
         newest_id = (database.execute(self._table.select_newest_id, {})[0][0] or "") if is_ordered else ""
         # Validate all tasks before anything is written.
         rows = [
@@ -261,7 +262,9 @@ class Outbox:
         # Reserving keys may block. `run_blocking` makes the call without blocking the event loop of an async driver.
         has_keys = database.run_blocking(partial(self._assign_keys, without_key))
         database.execute(self._table.insert, rows)
-        return [row["task_key"] for row in rows] if has_keys else None
+        # The key of a debounced task is not known until the row is relayed.
+        are_keys_known = has_keys and not any(task.debounce_key for task in tasks)
+        return [row["task_key"] for row in rows] if are_keys_known else None
 
     def _assign_keys(self, rows: Sequence[dict[str, Any]]) -> bool:
         """Assign a key to each row, or return False if no node issues keys in time.

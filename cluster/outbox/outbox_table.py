@@ -5,13 +5,13 @@ task, and deletes the row once the cluster has stored it. If the relay dies befo
 again. That creates no second task, because the task's ID (`task_key`) is saved in the row before the first submit.
 
 A task's delay and expiry are stored as wall-clock times. They therefore count from when the row was written, however
-late the relay runs.
+late the relay runs. Only the delay of a debounced task counts from when it is relayed.
 
 The column `try_ms` is the earliest time at which a relay may submit the row. 0 means immediately, and NULL means that
 the relay has given up. The index on `try_ms` keeps abandoned and postponed rows from slowing down the others.
 
 Tasks with the same `order_key` option, such as a customer number, must be submitted in the order in which they were
-written. Row IDs sort in that order.
+written, and so must those with the same `debounce_key`. Row IDs sort in that order.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from typing import Any, NamedTuple
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_invalid_cost, why_not_ordered
+from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_invalid_cost, why_not_debounced, why_not_ordered
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 
@@ -43,7 +43,8 @@ NEWER_FORMAT_RETRY_MS = 60_000  # retry delay for rows from a newer version, whi
 
 ROW_LOCK_CLAUSE = " FOR UPDATE SKIP LOCKED"  # appended to `select_sizes` and `select_due` if the database has row locks
 
-ORDER_KEY_PATTERN = '%"order_key":%'  # for `select_with_order_key`: matches options that have an order key
+ORDER_KEY_PATTERN = '%_key":%'  # for `select_with_order_key`: matches options that have an order key or a debounce key
+DEBOUNCED = "\0debounced:"  # keeps debounce keys apart from order keys
 
 # The column `options` is a JSON object. These options are converted to the absolute times `at_ms` and `expires_ms`.
 _TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
@@ -51,7 +52,7 @@ _TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
 _OPTION_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIME_OPTIONS}
 # The other names in `options` that are passed on to `NewTask`. `unsure` lists the keyword arguments that look like
 # misspelled task options, so that the node can check them against the handler's parameters.
-_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata"}
+_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata", "delay_s"}
 _TABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 
 
@@ -158,7 +159,7 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
     """
     if task.priority not in PRIORITIES:
         raise Refused(f"priority {task.priority!r}: use one of {', '.join(PRIORITIES)}")
-    if reason := why_not_ordered(task):
+    if reason := why_not_ordered(task) or why_not_debounced(task):
         raise Refused(reason)
     due_ms, expires_ms = times_of(task, now_ms)
     options = {
@@ -170,7 +171,9 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
         options["trace"] = task.trace
     if task.metadata:
         options["metadata"] = b64encode(task.metadata).decode()
-    if due_ms is not None:
+    if due_ms is not None and task.debounce_key:
+        options["delay_s"] = task.delay_s
+    elif due_ms is not None:
         options["at_ms"] = due_ms
     if expires_ms:
         options["expires_ms"] = expires_ms
@@ -210,9 +213,11 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
 
 
 def order_key_of(options: str) -> str:
-    """Return the order key in a row's options, or "" if there is none."""
-    parsed = (_parse_options(options) or {}).get("order_key", "")
-    return parsed if isinstance(parsed, str) else ""
+    """Return the order key in a row's options, `DEBOUNCED` followed by its debounce key, or "" if it has neither."""
+    parsed = _parse_options(options) or {}
+    if debounce_key := parsed.get("debounce_key"):
+        return f"{DEBOUNCED}{debounce_key}"
+    return str(parsed.get("order_key", ""))
 
 
 def update_after_submit(answer: Submitted, refusals: int, now_ms: float) -> RowUpdate | None:
@@ -245,4 +250,7 @@ def _parse_options(options: str) -> dict[str, Any] | None:
     times = parsed.get("at_ms", 0), parsed.get("expires_ms", 0)
     has_valid_times = all(isinstance(time_ms, int) and time_ms.bit_length() <= 64 for time_ms in times)
     has_valid_options = isinstance(parsed.get("order_key", ""), str) and not why_invalid_cost(parsed.get("cost", 1))
-    return parsed if has_valid_times and has_valid_options else None
+    has_valid_debouncing = isinstance(parsed.get("debounce_key", ""), str) and all(
+        isinstance(parsed.get(name, 0), int | float) for name in ("delay_s", "max_delay_s")
+    )
+    return parsed if has_valid_times and has_valid_options and has_valid_debouncing else None

@@ -39,6 +39,7 @@ from quorate.cluster.outbox.outbox_table import (
 from quorate.cluster.outbox.row_order import OrderedRow, postpone_blocked_rows
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.refusals import predecessor_refusal
+from quorate.cluster.values.similar_tasks import must_arrive_in_order
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.watched_thread import WatchedThread
 
@@ -181,7 +182,9 @@ class Relay:
         converted = [(row, task_of(row, now_ms)) for row in sorted(rows, key=lambda row: row.id)]
         updates = {row.id: task for row, task in converted if isinstance(task, RowUpdate)}
         # Postpone the rows that would overtake an earlier row with the same order key that is not in this batch.
-        if ordered := {row.id: row for row, task in converted if isinstance(task, NewTask) and task.order_key}:
+        if ordered := {
+            row.id: row for row, task in converted if isinstance(task, NewTask) and must_arrive_in_order([task])
+        }:
             updates |= postpone_blocked_rows(ordered, self._rows_with_order_key(database, max(ordered)), int(now_ms))
             if database.is_sqlite:
                 database.rollback()

@@ -3,13 +3,16 @@
 Each row is a task that a relay will submit, and tasks that share an *order key* must run in the order in which they
 were written. Row IDs sort in that order. A relay submits a row only together with all earlier rows of its order key, or
 after those have left the table. A row's `try_ms` is the time of its next submit, or None if relays have given up on it.
+
+Rows with the same debounce key are kept in order too, so that the last one sets the arguments of their task. They do
+not wait for a row on which relays have given up.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from quorate.cluster.outbox.outbox_table import OutboxRow, RowUpdate, order_key_of
+from quorate.cluster.outbox.outbox_table import DEBOUNCED, OutboxRow, RowUpdate, order_key_of
 
 # How long a row is postponed when an earlier row blocks it.
 LOCKED_MS = 100  # the earlier row is probably being submitted by another relay
@@ -27,6 +30,8 @@ def postpone_blocked_rows(
     undecided, blockers = set(order_keys.values()), dict[str, tuple[str, int | None]]()
     for row_id, options, try_ms in earlier:
         if row_id not in batch and (order_key := order_key_of(options)) in undecided:
+            if try_ms is None and order_key.startswith(DEBOUNCED):
+                continue
             blockers[order_key] = row_id, try_ms
             undecided.remove(order_key)
             if not undecided:
@@ -36,7 +41,8 @@ def postpone_blocked_rows(
         blocker_id, try_ms = blockers.get(order_keys[row_id], (row_id, 0))  # by default itself, which never blocks
         if blocker_id < row_id:
             next_try_ms = now_ms + GIVEN_UP_MS if try_ms is None else max(try_ms, now_ms + LOCKED_MS)
+            option = "debounce" if order_keys[row_id].startswith(DEBOUNCED) else "order"
             waiting[row_id] = RowUpdate(
-                next_try_ms, row.refusals, f"waiting for row {blocker_id}, which has the same order key"
+                next_try_ms, row.refusals, f"waiting for row {blocker_id}, which has the same {option} key"
             )
     return waiting

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class NewTask(_message.Message):
-    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost")
+    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -28,6 +28,8 @@ class NewTask(_message.Message):
     METADATA_FIELD_NUMBER: _ClassVar[int]
     ORDER_KEY_FIELD_NUMBER: _ClassVar[int]
     COST_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_KEY_FIELD_NUMBER: _ClassVar[int]
+    MAX_DELAY_S_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     arguments: bytes
@@ -48,7 +50,9 @@ class NewTask(_message.Message):
     metadata: bytes
     order_key: str
     cost: int
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ...) -> None: ...
+    debounce_key: str
+    max_delay_s: float
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("tasks", "are_similar")

@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Any
 
 from quorate.cluster.rpc import quorate_pb2 as pb
+from quorate.cluster.values.refusals import DEBOUNCING_NEEDS_UPGRADE
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix
 from quorate.cluster.values.task import (
     TASK_OPTIONS,
@@ -28,6 +29,8 @@ MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; a single payload is 
 RETRY_AFTER = "retry-after-s"
 KEYS_MAX = 8192  # task IDs per Reserve call; a fast client uses this many in a few seconds
 TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread is busy with one caller
+# A node before 0.4 ignores `debounce_key`. This prefix makes the priority invalid for it, so that it refuses the task.
+DEBOUNCED_PREFIX = "debounced/"
 
 
 # The names of the task options, their defaults, and the values that protobuf returns for them when they are unset.
@@ -65,6 +68,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True):
                 if value != default:
                     setattr(one, name, value)
+            if task.debounce_key:
+                one.priority = DEBOUNCED_PREFIX + task.priority
     return request
 
 
@@ -87,6 +92,8 @@ def task_from_message(message: pb.NewTask) -> NewTask:
             handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
         )
     values = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
+    if message.debounce_key:
+        values["priority"] = values["priority"].removeprefix(DEBOUNCED_PREFIX)
     return NewTask(
         handler=message.handler,
         arguments=arguments,
@@ -113,6 +120,8 @@ def submitted_to_message(answers: Iterable[Submitted]) -> pb.SubmitResponse:
 def submitted_from_message(message: pb.Submitted) -> Submitted:
     if not message.code:
         return Submitted(key=message.key, was_bound=message.was_bound, warning=message.warning)
+    if message.error.startswith(f"priority '{DEBOUNCED_PREFIX}"):
+        return Submitted(key=message.key, error=DEBOUNCING_NEEDS_UPGRADE, code="unavailable")
     return Submitted(key=message.key, error=message.error, code=message.code, retry_after_s=message.retry_after_s)
 
 

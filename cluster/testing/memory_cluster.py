@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
+from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.task_status.explanation import TaskFacts, explain
 from quorate.cluster.node.task_status.last_failure import with_last_failure
@@ -90,11 +91,11 @@ class MemoryCluster(MemoryQueues):
         ),
         first_key: int = 1,
     ) -> None:
-        table = SchedulesTable()
+        table, orders = SchedulesTable(), OrderTable()
         self._handlers, self._now_ms, self._arguments_of = handlers, now_ms, arguments_of
-        self._ledger = SingleLedger([table], first_key=first_key)
+        self._ledger = SingleLedger([table, orders, orders.bursts], first_key=first_key)
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)
-        self.tasks = MemoryTasks(self._ledger, handlers, now_ms=now_ms, on_dead=self._dead.append)
+        self.tasks = MemoryTasks(self._ledger, orders.bursts, handlers, now_ms=now_ms, on_dead=self._dead.append)
         self.recurring = MemorySchedules(
             self._ledger, table, now_ms=now_ms, validate=self.tasks.validate, submit=self._submit
         )
@@ -224,9 +225,9 @@ class MemoryCluster(MemoryQueues):
         )
 
     def _submit(self, task: NewTask) -> Submitted:
-        """Submit one task, and add it to `submitted` if it is new."""
+        """Submit one task, and add it to `submitted` if it is new or has replaced the arguments of a debounced task."""
         answer = self.tasks.submit(task)
-        if answer.error is None and answer.key not in self._submitted:
+        if answer.error is None and (task.debounce_key or answer.key not in self._submitted):
             self._submitted[answer.key] = _submitted_task(task, answer.key, *self._arguments_of(task))
         return answer
 

@@ -22,6 +22,7 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
 from quorate.cluster.node.lifecycle.events import (
@@ -37,12 +38,14 @@ from quorate.cluster.node.lifecycle.live_task import Ending, Record
 from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.ordering.bursts import BurstTable
 from quorate.cluster.node.retries.retry_record import RetryPlanner, last_error, last_traceback, setbacks_of
 from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
 from quorate.cluster.node.task_status.claim_status import claimed_status
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
+from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.errors import RecordError, Refused
-from quorate.cluster.values.formats.delayed_record import decode_delayed
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.guarantees import guarantee_options
@@ -110,12 +113,14 @@ class MemoryTasks:
     def __init__(
         self,
         ledger: SingleLedger,
+        bursts: BurstTable,
         handlers: Mapping[str, Handler],
         *,
         now_ms: Callable[[], int],
         on_dead: Callable[[int, bytes], None],
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
+        self._bursts = MemoryBursts(ledger, bursts, now_ms)
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._classifier = RecordClassifier(HandlerTerms(handlers), _NoDeaths(), OperatorRules)
         self.unfinished: dict[int, StoredTask] = {}
@@ -171,6 +176,8 @@ class MemoryTasks:
             value = encode_new_task(task, options, now_ms, expires_ms, with_tenant=True)
         except RecordError as error:
             return Submitted(key=key, error=str(error), code="too-large")
+        if task.debounce_key:
+            return self._bursts.submit(task, value, partial(self._store_revision, task))
         if task.unique:
             until_ms = unique_until_ms(task, due_ms or now_ms)
             owner_key = self._ledger.bind(task.unique, key, until_ms, now_ms=now_ms)
@@ -179,6 +186,16 @@ class MemoryTasks:
         if key not in self.unfinished and self._ledger.outcome(key) is None:  # a repeated submit is the same task
             self.store(key, value, task.priority, task.when_due, due_ms)
         return Submitted(key=key)
+
+    def _store_revision(self, task: NewTask, key: int, record: Delayed) -> None:
+        """Queue a debounced task, in place of its earlier record."""
+        if key in self.unfinished:
+            self._remove_due(key)
+        self.store(key, record.value, task.priority, task.when_due, record.due_ms)
+
+    def _remove_due(self, key: int) -> None:
+        self._due = [(due_ms, other) for due_ms, other in self._due if other != key]
+        heapq.heapify(self._due)
 
     def free_unique(self, value: str) -> int:
         """Free an idempotency key and return its task's key. Raises `Refused` if that task has not ended."""
@@ -207,8 +224,8 @@ class MemoryTasks:
         task, now_ms = self.unfinished.get(key), self._now_ms()
         if task is None or task.due_ms <= now_ms or self._is_taken(key):
             return False
-        self._due = [(now_ms, key), *((due_ms, other) for due_ms, other in self._due if other != key)]
-        heapq.heapify(self._due)
+        self._remove_due(key)
+        heapq.heappush(self._due, (now_ms, key))
         task.due_ms = now_ms
         return True
 
@@ -270,6 +287,7 @@ class MemoryTasks:
 
     def begin_attempt(self, key: int) -> Task | None:
         """Start an attempt and return its first step, or None if nothing needs to run."""
+        self._bursts.start(key, self.unfinished[key].value)
         delivery = self._deliveries[key] = Delivery(
             self._read(self.unfinished[key]), self._ledger, self._store_outcome, self._cancelling
         )
@@ -349,6 +367,7 @@ class MemoryTasks:
     def _remove_if_finished(self, key: int) -> None:
         if (outcome := self._ledger.outcome(key)) is not None and (task := self.unfinished.pop(key, None)) is not None:
             self._cancelling.discard(key)
+            self._bursts.finish(key)
             self._record_run(
                 task, RunState(outcome), self._dead_letters[key].reason if key in self._dead_letters else ""
             )

@@ -32,6 +32,7 @@ from quorate.cluster.values.formats.envelope import (
     encode_task,
     valid_trace,
 )
+from quorate.cluster.values.log.delay_tiers import DUE_MAX_S
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.task import COST_MAX, UNIQUE_FOR_MIN_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
@@ -42,6 +43,7 @@ ORDER_KEY_CHARACTERS_MAX = 1000
 PREDECESSOR_FAILED = "the task was not submitted, because an earlier task with its order key failed"
 TENANT_DIGEST_BYTES = 8  # among a million tenants, the chance that any two share a queue is about 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
+DEBOUNCING_NEEDS_UPGRADE = "debounce_key is not available until all nodes run version 0.4 or later"
 SIMILARITY_MIN = 0.7  # for suggesting a handler name; 1.0 means identical
 
 
@@ -66,14 +68,14 @@ def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitt
 
 
 def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
-    """Return a refusal if the task's unique value, order key, cost, delay or expiry is invalid."""
+    """Return a refusal if the task's unique value, order key, debounce key, cost, delay or expiry is invalid."""
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
     if task.unique and not UNIQUE_FOR_MIN_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
         error = f"unique_for_s is {task.unique_for_s:g}: use 0.001 to {UNIQUE_FOR_MAX_S:g} seconds"
         return Submitted(key=task.key, error=error, code="invalid")
-    if reason := why_not_ordered(task) or (task.cost != 1 and why_invalid_cost(task.cost)):
+    if reason := why_not_ordered(task) or why_not_debounced(task) or (task.cost != 1 and why_invalid_cost(task.cost)):
         return Submitted(key=task.key, error=reason, code="invalid")
     try:
         times_of(task, now_ms)
@@ -100,14 +102,41 @@ def why_invalid_cost(cost: object) -> str:
     return "" if is_valid else f"cost={cost!r:.50}: expected a whole number from 1 to {COST_MAX:,}"
 
 
-def order_digest(order_key: str) -> int:
+def why_not_debounced(task: NewTask) -> str:
+    """Return the error message if the task's debounce options are invalid or conflict with others, otherwise ""."""
+    if not task.debounce_key:
+        return "max_delay_s applies only to debounced tasks: also set debounce_key" if task.max_delay_s else ""
+    if (length := len(task.debounce_key)) > ORDER_KEY_CHARACTERS_MAX:
+        return f"the debounce key has {length} characters: shorten it to at most {ORDER_KEY_CHARACTERS_MAX}"
+    conflicts = (
+        (task.unique, "an idempotency key, under which the first submit wins instead of the last: use one of them"),
+        (task.order_key, "order_key: tasks with one debounce key already run one at a time"),
+        (task.at_ms, "a start time, which later submits could not postpone: use delay_s"),
+        (task.expires_s, "expires_s, because every accepted submit must be followed by a run"),
+    )
+    for is_set, conflict in conflicts:
+        if is_set:
+            return f"debounce_key cannot be combined with {conflict}"
+    if task.max_delay_s and not max(task.delay_s, 0) <= task.max_delay_s <= DUE_MAX_S:
+        return f"max_delay_s is {task.max_delay_s:g}: use {task.delay_s:g} (the delay) to {DUE_MAX_S:g} seconds"
+    return ""
+
+
+def order_of(task: NewTask) -> int:
+    """Return the ID of the order in which the task runs, or 0. Each debounce key of a handler has an order of its own."""
+    if task.debounce_key:
+        return order_digest(f"{len(task.handler)}:{task.handler}{task.debounce_key}", namespace=b"debounce")
+    return order_digest(task.order_key)
+
+
+def order_digest(order_key: str, *, namespace: bytes = b"") -> int:
     """Return the hash that is stored in place of an order key, or 0 if there is no order key.
 
     A collision is harmless: the tasks of both order keys then run in one sequence.
     """
     if not order_key:
         return 0
-    return int.from_bytes(blake2b(order_key.encode(), digest_size=8).digest(), "big") % KEY_MAX + 1
+    return int.from_bytes(blake2b(order_key.encode(), digest_size=8, person=namespace).digest(), "big") % KEY_MAX + 1
 
 
 def predecessor_refusal(key: int, code: str = "unavailable", retry_after_s: float = 0.0) -> Submitted:
@@ -167,8 +196,8 @@ def encode_new_task(
         )
     if with_tenant and task.tenant:
         options = {**options, TENANT: tenant_digest(task.tenant)}
-    if task.order_key:
-        options = {**options, ORDER: order_digest(task.order_key)}
+    if task.order_key or task.debounce_key:
+        options = {**options, ORDER: order_of(task)}
     if task.cost != 1:
         options = {**options, COST: task.cost}
     if expires_ms:

@@ -46,8 +46,9 @@ def sizes_of(tasks: Sequence[NewTask]) -> list[int]:
     return [len(task.arguments) + len(task.metadata) for task in tasks]
 
 
-def has_order_key(tasks: Sequence[NewTask]) -> bool:
-    return any(task.order_key for task in ([tasks.shared] if isinstance(tasks, SimilarTasks) else tasks))
+def must_arrive_in_order(tasks: Sequence[NewTask]) -> bool:
+    distinct = [tasks.shared] if isinstance(tasks, SimilarTasks) else tasks
+    return any(task.order_key or task.debounce_key for task in distinct)
 
 
 def select(tasks: Sequence[NewTask], indexes: Sequence[int]) -> Sequence[NewTask]:

@@ -110,6 +110,16 @@ class NewTask:
         default="", metadata=about("Tasks with the same order key run one at a time, in the order of their submits.")
     )
     cost: int = field(default=1, metadata=about("Units that the task uses of its handler's weighted limits."))
+    debounce_key: str = field(
+        default="",
+        metadata=about(
+            "Submits with this value share one task until it starts; the last sets its arguments and delay."
+        ),
+    )
+    max_delay_s: float = field(
+        default=0.0,
+        metadata=about("Longest delay of a debounced task, counted from its first submit; 0 means no limit."),
+    )
 
 
 TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
@@ -126,7 +136,7 @@ class Submitted:
             `"unknown-handler"` and `"too-large"` need a correction.
         retry_after_s: For `"resource-exhausted"`, how long to wait before submitting again.
         was_bound: Whether the submit was a duplicate. If so, `key` is that of the earlier task with this `unique`
-            value.
+            value. A debounced submit is a duplicate if it joined an existing task.
         warning: Why an accepted task may not do what the caller intended, or empty.
     """
 

@@ -104,6 +104,7 @@ class Invariants:
         for task in tasks:
             self._check_claim(task)
             self.runs.append(Run(task.key, node, task.lease))
+            self._world.debouncing.started(task.key, node.flow.envelope(task.key))
             self.started(node, task.key, node.flow.envelope(task.key).after)
 
     def _check_claim(self, task: Task) -> None:
@@ -223,6 +224,7 @@ class Invariants:
             )
             if is_reported:
                 has_successor = kafka.latest_after[key] > after or partition.last_offset[key, after] > offset
+                has_successor |= self._world.debouncing.is_superseded(key, partition.records[offset][1])
                 if not (has_successor or self.is_finished(key) or self._is_superseded(key, after)):
                     raise Violation(f"committed too early: key {key} at offset {offset} of {progress.partition}")
                 del partition.unfinished[offset]

@@ -31,7 +31,7 @@ AGAIN_S = 0.1
 
 
 def _machine(table: PartitionsTable, orders: OrderTable, cancels: CancelsTable) -> LedgerMachine:
-    machine = LedgerMachine([table, orders, cancels])
+    machine = LedgerMachine([table, orders, orders.bursts, cancels])
     machine.blocks.next_key = KEYS_MAX
     return machine
 

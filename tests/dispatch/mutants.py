@@ -23,6 +23,7 @@ from quorate.executor import Batch
 from quorate.executor.capacity.outages import Outages
 from quorate.executor.scheduling import backlog
 from tests.dispatch import scenario
+from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS
 from tests.dispatch.kafka import Scanner
 from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
 from tests.dispatch.mutant import Mutant
@@ -177,3 +178,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         (tenant_limits, "AWAIT_S", 0.0), "started late", scenario.limited_beside_long
     ),
 }
+MUTANTS |= DEBOUNCING_MUTANTS

@@ -92,6 +92,7 @@ class Operator:
         if keys := sorted({*running[:2], *world.chance.sample(others, min(3, len(others)))}):
             world.trace(f"the operator cancels {keys}")
             world.invariants.cancelled.update(keys)
+            world.debouncing.cancelled(keys)
             [number] = world.ledger.append(unwanted(keys, is_forced=is_forced))
             self._await_acknowledgments(keys, number, world.now + PATIENCE_S)
 

@@ -12,6 +12,7 @@ from typing import Any
 
 from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
+from tests.dispatch.debouncing_scenarios import with_edits
 from tests.dispatch.scenario import (
     CLUSTER_FAULTS,
     FAULTS,
@@ -69,6 +70,7 @@ TASK_OPTIONS: dict[str, Draw] = {
 ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage")
 # The task options that `Submit` has under another name, or that `scenario.draw` already varies.
 ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "tenant": "tenant", "unique": "records"}
+ALSO_DRAWN |= dict.fromkeys(("debounce_key", "max_delay_s"), "Scenario.edits")
 NOT_SIMULATED = {
     **dict.fromkeys(("name", "version", "module"), "it only describes the handler"),
     "parameters": "tests/integration/dispatch covers nodes whose versions of a handler differ",
@@ -233,7 +235,8 @@ def any_scenario(seed: int) -> Scenario:
     """Return the scenario that the simulation plays for a seed."""
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
     shapes += recovering, ambushed, bystander
-    return shapes[seed % len(shapes)](seed)
+    shape = shapes[seed % len(shapes)]
+    return shape(seed) if shape in (poisoned, recovering, bystander) else with_edits(shape(seed))
 
 
 def _handler_options(chance: random.Random, handler: str, without: Collection[str] = ()) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from unittest.mock import patch
 from quorate.cluster.node.dispatch import index, overflow, partition, sweep
 from quorate.cluster.node.flow import flow_thread, tasks_in_flight
 from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
-from quorate.cluster.node.ordering import order_upkeep
+from quorate.cluster.node.ordering import bursts, order_upkeep
 from tests.dispatch import recovery
 from tests.dispatch.invariants import Violation
 from tests.dispatch.mutants import MUTANTS
@@ -37,6 +37,7 @@ THRESHOLDS = (
     (suspects, "PROBATION_S", 1.0),
     (run_rules, "CHECK_FOR_S", 2.5),
     (order_upkeep, "SKIP_AFTER_S", 1.0),
+    (bursts, "ABANDONED_AFTER_MS", 2000),
 )
 
 

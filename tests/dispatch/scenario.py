@@ -58,6 +58,17 @@ class Submit(NamedTuple):
     expires_s: float = 0.0
 
 
+class Edit(NamedTuple):
+    """A debounced submit. It comes just `after` a "cancel" or a "purge", if any. Its submitter may die after a step."""
+
+    task: Submit
+    debounce_key: str
+    max_delay_s: float = 0.0
+    dies_after: str = ""
+    after: str = ""
+    start_by_s: float = float("inf")
+
+
 class Change(NamedTuple):
     """`action` names a method of `Changes` or `Operator`."""
 
@@ -86,6 +97,7 @@ class Scenario:
 
     seed: int
     submits: Sequence[Submit]
+    edits: Sequence[Edit] = ()
     changes: Sequence[Change] = ()
     nodes: int = 3
     non_voters: int = 0

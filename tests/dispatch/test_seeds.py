@@ -11,7 +11,7 @@ import pytest
 from quorate.cluster.values.task import TASK_OPTIONS
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Handler
-from tests.dispatch import options, scenario
+from tests.dispatch import debouncing_scenarios, options, scenario
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
@@ -71,6 +71,12 @@ def test_tasks_with_one_order_key_run_one_at_a_time_in_order(
     results = [play(draw(seed)) for seed in range(seeds)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
     assert all(result.checks["predecessors"] for result in results)
+
+
+def test_a_run_with_the_latest_arguments_follows_every_debounced_submit() -> None:
+    results = [play(debouncing_scenarios.editing(seed)) for seed in range(12)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+    assert all(any(result.checks[case] for result in results) for case in ("burst joined", "doomed burst"))
 
 
 def test_fifty_nodes_share_the_work_of_six_partitions() -> None:

@@ -27,6 +27,7 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import DUE
 from tests.dispatch.changes import Changes
+from tests.dispatch.debouncing import Debouncing
 from tests.dispatch.invariants import Invariants, Violation
 from tests.dispatch.kafka import TOPIC, Kafka
 from tests.dispatch.ledger import Ledger
@@ -70,6 +71,7 @@ class World:
         self.nodes: dict[str, Node] = {}
         self.invariants, self.changes, self.operator = Invariants(self), Changes(self), Operator(self)
         self.kafka, self.ledger = Kafka(self), Ledger(self)
+        self.debouncing = Debouncing(self)
         executed = self.ledger.machine.executed
         self._order_upkeep = order_upkeep.OrderUpkeep(
             self.ledger.orders, lambda keys: [key in executed for key in keys]
@@ -144,6 +146,7 @@ class World:
         self.begin()
         self.drain()
         self.invariants.check_outcomes()
+        self.debouncing.check_outcomes()
         for each in self.living():
             self.invariants.checks.update(each.flow.counters)
 
@@ -171,6 +174,7 @@ class World:
             self.changes.start(f"n{number}", is_voter=is_voter, is_special=number == scenario.nodes - 1)
         for submit in scenario.submits:
             self.add(submit)
+        self.debouncing.begin()
         self._lead()
         for change in scenario.changes:
             self.at(change.at_s, partial(self._change, change))
@@ -243,6 +247,7 @@ class World:
         """Do the periodic work of the leader and of the operator."""
         self.ledger.close_expired()
         self.operator.look()
+        self.debouncing.lead()
         for command in self._order_upkeep.poll(self.now):
             self.ledger.append(command)
         self.after(LOOK_S, self._lead)
@@ -262,6 +267,7 @@ class World:
         nodes = {node.name: found for node in self.living() if (found := node.leftovers())}
         parts = {"keys": unfinished, "lags": any(lags) and lags, "tier": list(self.kafka.tier), "nodes": nodes}
         parts["orders"] = list(self.ledger.orders.items())
+        parts["bursts"] = self.debouncing.left()
         parts["claims"] = list(self.ledger.machine.claims.all())
         parts["runs"] = list(self.invariants.runs)
         parts["dead tasks"] = self.operator.to_retry()

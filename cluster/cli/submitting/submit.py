@@ -61,6 +61,8 @@ def submit(
     priority: Annotated[str, typer.Option(help=help_of(NewTask, "priority"))] = "normal",
     tenant: Annotated[str, typer.Option(metavar="NAME", help=help_of(NewTask, "tenant"))] = "",
     order_key: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "order_key"))] = "",
+    debounce_key: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "debounce_key"))] = "",
+    max_delay_s: Annotated[float, duration_option("--max-delay", help_of(NewTask, "max_delay_s"))] = 0.0,
     cost: Annotated[int, typer.Option(help=help_of(NewTask, "cost"))] = 1,
     key: Annotated[
         int,
@@ -100,6 +102,8 @@ def submit(
                     "--expires": expires_s,
                     "--tenant": tenant,
                     "--order-key": order_key,
+                    "--debounce-key": debounce_key,
+                    "--max-delay": max_delay_s,
                     "--cost": cost != 1,
                     "--key": key,
                 }
@@ -125,6 +129,8 @@ def submit(
             expires_s=expires_s,
             tenant=tenant,
             order_key=order_key,
+            debounce_key=debounce_key,
+            max_delay_s=max_delay_s,
             cost=cost,
         )
         with client_for(api, directory, keys_block=1) as client:
@@ -135,7 +141,7 @@ def submit(
         print_json({"key": answer.key, "handler": name, "was_bound": answer.was_bound})
     else:
         echo(answer.key)
-        if answer.was_bound:
+        if answer.was_bound and not debounce_key:
             echo(
                 f"duplicate: task {answer.key} already has the unique value {unique!r}; no new task was created",
                 err=True,

@@ -9,6 +9,7 @@ file's digest. The tasks are then sent in batches, each identified by the index 
 1. Keys are reserved for the batch, and synced to the journal in a "drawn" record.
 2. The batch is submitted.
 3. An "acknowledged" record is appended. It lists the lines that created no task, under "refused" or "bound".
+   "debounced" pairs the reserved key of each debounced line with the key of the task that covers it.
 
 A later run skips the acknowledged batches, and sends an interrupted batch again with the keys from the journal.
 Standard input and pipes have no journal, and so cannot be resumed.
@@ -44,7 +45,13 @@ RETRYABLE_CODES = ("unavailable", "resource-exhausted")
 REPORTED_LINES_MAX = 1000  # duplicate or refused lines in the report; the journal has all of them
 CANNOT_RESUME = "a stream cannot be resumed, and submitting it again repeats the stored tasks that have no unique value"
 STANDARD_INPUT = ("-", "/dev/stdin")
-IDENTIFIERS = ("unique", "tenant", "order_key", "kind")  # text options for which an export may have an integer
+IDENTIFIERS = (
+    "unique",
+    "tenant",
+    "order_key",
+    "debounce_key",
+    "kind",
+)  # text options for which an export may have an integer
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,18 +73,22 @@ class Totals:
 def submitted_keys(path: Path) -> list[int]:
     """Return all keys that were reserved for this file, in order. Raises `SettingsError`.
 
-    The keys of refused lines, and of lines whose unique value was taken, belong to no task.
+    The keys of refused lines, and of lines whose unique value was taken, belong to no task. The keys of debounced lines
+    are replaced by that of their shared task.
     """
     journal_path = _journal_path(path)
     try:
         lines = journal_path.read_text(encoding="utf-8").split("\n")[:-1]
-        drawn = [record for record in map(json.loads, lines) if "drawn" in record]
-        return [key for record in sorted(drawn, key=lambda one: one["drawn"]) for key in record["keys"]]
+        records = list(map(json.loads, lines))
+        drawn = [record for record in records if "drawn" in record]
+        covering = {reserved: key for record in records for reserved, key in record.get("debounced", ())}
+        keys = (key for record in sorted(drawn, key=lambda one: one["drawn"]) for key in record["keys"])
+        return list(dict.fromkeys(covering.get(key, key) for key in keys))
     except FileNotFoundError:
         raise SettingsError(
             f"{journal_path} does not exist, so there is no record of tasks submitted from {path}"
         ) from None
-    except (OSError, ValueError, KeyError, TypeError) as error:
+    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         raise SettingsError(f"{journal_path} cannot be read: {error}") from None
 
 
@@ -203,7 +214,11 @@ class TaskFile:
             ]
             failed_order_keys |= {task.order_key for task, one in zip(tasks, answers, strict=True) if one.error} - {""}
             numbers = [number for number, _ in batch]
+            # A debounced line is never a duplicate that was skipped, because its arguments replace the earlier ones.
+            sent = list(zip(tasks, answers, strict=True))
+            answers = [replace(one, was_bound=False) if task.debounce_key else one for task, one in sent]
             lines_without_task = self._add_to_totals(list(zip(numbers, answers, strict=True)))
+            lines_without_task["debounced"] = [(task.key, one.key) for task, one in sent if task.debounce_key]
             self._write({"acknowledged": start} | {name: lines for name, lines in lines_without_task.items() if lines})
             yield len(batch)
         if self.journal_path is not None and not self._is_resumed and self.totals.refused_count == self.count:

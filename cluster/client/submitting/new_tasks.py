@@ -47,6 +47,8 @@ class SharedOptions(TypedDict, total=False):
     tenant: str
     order_key: str
     cost: int
+    debounce_key: str
+    max_delay_s: float
 
 
 class TaskOptions(SharedOptions, total=False):

@@ -26,6 +26,7 @@ from quorate.cluster.values.formats.envelope import (
     GUARANTEE,
     ORIGINAL_GUARANTEE,
     RETRY_OF,
+    REVISION,
     Envelope,
     decode_envelope,
     decode_key,
@@ -53,7 +54,7 @@ ATTEMPT_OPTIONS = (
     "due_ms",
 )
 # These are not copied from a dead task to its retry.
-OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF, EARLIER_RETRY_OF)
+OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF, EARLIER_RETRY_OF, REVISION)
 # A retry names at most this many of the dead tasks before it. Each costs an exactly-once task one call of its check.
 RETRIED_KEYS_MAX = 100
 

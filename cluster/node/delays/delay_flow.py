@@ -42,7 +42,7 @@ from quorate.cluster.node.delays.delay_instructions import (
 )
 from quorate.cluster.node.delays.due_heap import DueHeap
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed, replacement_of
+from quorate.cluster.values.formats.delayed_record import Delayed, RecordId, decode_delayed, encode_delayed, record_id
 from quorate.cluster.values.formats.envelope import decode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.delay_tiers import NEAR_S, tier_exit_ms, tier_s
@@ -128,8 +128,8 @@ class DelayFlow:
         routes: The destinations of the records.
         executed: Returns for each task ID whether the task is recorded as executed. Such a task, usually a cancelled
             one, is dropped.
-        is_confirmed: Returns whether a record was replaced, given the ID that `replacement_of` computes for it. An
-            operator runs a task early by storing a copy that is due now, and the original record is then dropped.
+        is_replaced: Returns whether another record of the task has replaced this one, which is then dropped. That
+            happens when an operator runs a task early, and with each further submit of a debounced task.
 
     Attributes:
         counters: The numbers of records that were "fired", moved to a shorter tier ("climbed"), "dropped" as executed
@@ -141,10 +141,10 @@ class DelayFlow:
         routes: Routes,
         *,
         executed: Callable[[Sequence[int]], list[bool]],
-        is_confirmed: Callable[[str], bool] = lambda _value: False,
+        is_replaced: Callable[[RecordId], bool] = lambda _record: False,
         heap: DueHeap[_Waiting] | None = None,
     ) -> None:
-        self._routes, self._executed, self._is_confirmed = routes, executed, is_confirmed
+        self._routes, self._executed, self._is_replaced = routes, executed, is_replaced
         self._heap: DueHeap[_Waiting] = DueHeap() if heap is None else heap
         self._partitions: dict[TierPartition, _Partition] = {}
         self._moving = 0
@@ -392,7 +392,7 @@ class DelayFlow:
             return []
         keys, needed = [decode_key(record.key) for record, _ in records], []
         for (record, delayed), key, is_executed in zip(records, keys, self._executed(keys), strict=True):
-            if is_executed or self._is_confirmed(replacement_of(key, delayed)):
+            if is_executed or self._is_replaced(record_id(key, delayed)):
                 self.counters["dropped"] += 1
                 self._complete(record)
             else:

@@ -9,7 +9,8 @@ dropped a minute after the last lookup. While many tasks are delayed, `DelayInde
 
 A scan skips records that have been *replaced*. When an operator runs a delayed task early, a copy that is due now is
 stored, but Kafka cannot delete the old record. Instead, the old record's *replacement ID*, a string derived from its
-content, is confirmed in the ledger (the state that Raft replicates), where every node can see it.
+content, is confirmed in the ledger (the state that Raft replicates), where every node can see it. A record of a
+debounced task is also replaced by that of a later submit.
 """
 
 from __future__ import annotations
@@ -30,10 +31,11 @@ from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.delays.key_index import KeyIndex
+from quorate.cluster.node.ordering.bursts import BurstTable
 from quorate.cluster.node.retries.retry_record import last_error, last_traceback
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
+from quorate.cluster.values.formats.delayed_record import Delayed, RecordId, decode_delayed, record_id
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import DUE, delay_group, delay_topics
@@ -52,20 +54,20 @@ _log = logging.getLogger(__name__)
 class Due(NamedTuple):
     """When a delayed record is due, in Unix milliseconds, and what happens then.
 
-    `error` and `traceback` are those of the previous attempt, if any. `replacement` is the record's replacement ID.
+    `error` and `traceback` are those of the previous attempt, if any.
     """
 
     at_ms: int
     when_due: WhenDue
-    replacement: str
+    record: RecordId
     error: str = ""
     traceback: str = ""
 
 
-def is_confirmed(ledger: KeyService, value: str) -> bool:
-    """Return whether the record with the replacement ID `value` is replaced, according to this node's replica."""
-    binding = ledger.binding(value)
-    return binding is not None and binding.confirmed
+def is_record_replaced(ledger: KeyService, bursts: BurstTable, record: RecordId) -> bool:
+    """Return whether a record is replaced, according to this node's replica."""
+    binding = ledger.binding(record.replacement)
+    return (binding is not None and binding.confirmed) or bursts.is_superseded(record.key, record.revision)
 
 
 class DelayLookup:
@@ -73,19 +75,18 @@ class DelayLookup:
 
     `find` returns due times, and uses the cache. `records` returns whole records, and always scans.
 
-    `is_confirmed` takes a record's replacement ID and returns whether the record is replaced. `watch` reports when a
-    tier was deleted and created again.
+    `is_replaced` returns whether a record is replaced. `watch` reports when a tier was deleted and created again.
     """
 
     def __init__(
         self,
         kafka: KafkaAccess | str,
         prefix: str,
-        is_confirmed: Callable[[str], bool] = lambda _value: False,
+        is_replaced: Callable[[RecordId], bool] = lambda _record: False,
         watch: TopicWatch | None = None,
     ) -> None:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
-        self._is_replaced, self._follower = is_confirmed, TopicFollower(watch or TopicWatch(kafka), self._topics)
+        self._is_replaced, self._follower = is_replaced, TopicFollower(watch or TopicWatch(kafka), self._topics)
         self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None  # a client that reads the end offsets of the tiers
         self._consumer: Consumer | None = None  # open only while lookups arrive
@@ -180,7 +181,7 @@ class DelayLookup:
         A time in the past is stale, because the task may have run and be waiting for a retry.
         """
         due = self._cache.get(key)
-        return due is not None and due.at_ms > time.time() * 1000 and not self._is_replaced(due.replacement)
+        return due is not None and due.at_ms > time.time() * 1000 and not self._is_replaced(due.record)
 
     def _scan(self, missing: set[int], on_record: Callable[[int, Delayed], bool], deadline: float) -> bool:
         """Pass the records of `missing` keys to `on_record`, which returns whether that key needs no further search.
@@ -248,7 +249,7 @@ class DelayLookup:
                 if key in missing:
                     with contextlib.suppress(RecordError):
                         delayed = decode_delayed(message.value())
-                        if not self._is_replaced(replacement_of(key, delayed)) and on_record(key, delayed):
+                        if not self._is_replaced(record_id(key, delayed)) and on_record(key, delayed):
                             missing.remove(key)
             if not missing:
                 return True
@@ -264,7 +265,7 @@ class DelayLookup:
         if delayed.due_ms <= time.time() * 1000:
             return False
         runs_when_due = delayed.queue == DUE  # otherwise it joins a queue at that time
-        due = Due(delayed.due_ms, WhenDue.RUN if runs_when_due else WhenDue.REQUEUE, replacement_of(key, delayed))
+        due = Due(delayed.due_ms, WhenDue.RUN if runs_when_due else WhenDue.REQUEUE, record_id(key, delayed))
         with contextlib.suppress(RecordError):  # an invalid task still has a due time
             envelope = decode_envelope(delayed.value)
             due = due._replace(error=last_error(envelope), traceback=last_traceback(envelope))

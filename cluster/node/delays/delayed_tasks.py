@@ -6,8 +6,7 @@ delays are read first, so the earliest tasks are found even if there are too man
 A record stays in its tier even when it is obsolete, so two types of record are left out:
 
 - Records of tasks that are already executed.
-- Records that have been replaced. When an operator runs a delayed task early, a copy that is due now is stored, and an
-  ID that is derived from the original record (`replacement_of`) is marked as confirmed.
+- Records that have been replaced, because an operator ran the task early or a debounced task was submitted again.
 
 Both facts are looked up in the *ledger*, the state that Raft replicates, through this node's `KeyService`.
 """
@@ -19,12 +18,11 @@ from collections.abc import Callable, Generator, Sequence
 from typing import NamedTuple
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords, Record
-from quorate.cluster.node.delays.delay_lookup import is_confirmed
 from quorate.cluster.node.queues.unfinished_pages import FirstTasks, Query, state_until_due
 from quorate.cluster.node.retries.retry_record import last_error
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, replacement_of
+from quorate.cluster.values.formats.delayed_record import Delayed, RecordId, decode_delayed, record_id
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, decode_key, tenant_of
 from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.views import DelayedPage, DelayedView, UnfinishedPage
@@ -50,8 +48,10 @@ class _ScanResult(NamedTuple):
 class DelayedTasks:
     """Lists delayed tasks and pending retries. Thread-safe, because no state is kept between requests."""
 
-    def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService) -> None:
-        self._kafka, self._ledger = kafka, ledger
+    def __init__(
+        self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService, is_replaced: Callable[[RecordId], bool]
+    ) -> None:
+        self._kafka, self._ledger, self._is_replaced = kafka, ledger, is_replaced
         self._topics, self._group = list(delay_topics(prefix)), delay_group(prefix)
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:
@@ -113,8 +113,7 @@ class DelayedTasks:
                 key, record = decode_key(raw_key), decode_delayed(value)
                 if record.due_ms <= now_ms:
                     continue
-                is_replaced = is_confirmed(self._ledger, replacement_of(key, record))
-                if not is_replaced:
+                if not self._is_replaced(record_id(key, record)):
                     found.append(_DelayedTask(key, record, decode_envelope(record.value)))
             except RecordError:
                 continue  # it goes to the dead-letter queue when it is due

@@ -49,13 +49,12 @@ from quorate.cluster.node.delays.delay_instructions import (
     TierPartition,
     TierRecord,
 )
-from quorate.cluster.node.delays.delay_lookup import is_confirmed
 from quorate.cluster.node.delays.due_runs import DueRuns
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
 from quorate.cluster.node.retries.retry_record import with_claim_required
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.dead_record import encode_dead
-from quorate.cluster.values.formats.delayed_record import Delayed
+from quorate.cluster.values.formats.delayed_record import Delayed, RecordId
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
 from quorate.cluster.values.formats.log_record import queue_of
 from quorate.cluster.values.log.ownership import Grant
@@ -112,6 +111,7 @@ class Delayer:
         wall_s: The clock by which tasks are due.
         watch: Reports when a tier is replaced, and receives the problems with Kafka.
         is_refused: See `Routes`.
+        is_replaced: See `DelayFlow`.
     """
 
     def __init__(
@@ -129,6 +129,7 @@ class Delayer:
         wall_s: Callable[[], float] = time.time,
         watch: TopicWatch | None = None,
         is_refused: Callable[[str], bool] = lambda handler: False,
+        is_replaced: Callable[[RecordId], bool] = lambda record: False,
     ) -> None:
         self._ledger, self._sink, self._lane_for, self._flushes, self._wall_s = ledger, sink, lane_for, flushes, wall_s
         self._watch = watch = watch or TopicWatch(kafka)
@@ -143,7 +144,7 @@ class Delayer:
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
             is_refused=is_refused,
         )
-        self._delay_flow = DelayFlow(routes, executed=ledger.executed, is_confirmed=partial(is_confirmed, ledger))
+        self._delay_flow = DelayFlow(routes, executed=ledger.executed, is_replaced=is_replaced)
         self._offered = DueRuns()  # the tasks that were offered to the sink and have not come back
         self._truncation = TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())

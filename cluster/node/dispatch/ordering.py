@@ -16,8 +16,11 @@ Suppose that an order is [7, 8, 9]:
 A submit adds its key to the order, writes the record to Kafka, and then *confirms* the key. Until then, the key is
 stored negated, as in [7, 8, -9], and its task may not start. `order_confirmation.py` takes over if the submit fails.
 
-About once a second, `poll` also reviews all waiting records. It drops those whose tasks were cancelled or have run
-elsewhere.
+A debounced task has several records, and joins its order only when the ledger has chosen one (`ordering/bursts.py`).
+Its newest record waits here until the order is empty, and `poll` then proposes to choose it. The others are dropped.
+
+About once a second, `poll` also reviews all waiting records. It drops those that were superseded, and those whose tasks
+were cancelled or have run elsewhere.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from typing import NamedTuple
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, Propose
 from quorate.cluster.node.dispatch.order_confirmation import OrderConfirmation
+from quorate.cluster.node.ordering.burst_closing import BurstClosing
 from quorate.cluster.node.ordering.key_list import KeyList
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.values.errors import RecordError
@@ -57,6 +61,7 @@ class _BlockedRecord(NamedTuple):
     key: int
     value: bytes
     submitted_ms: int
+    revision: int  # 0 unless the task is debounced
 
 
 class Ordering:
@@ -84,6 +89,8 @@ class Ordering:
         self._disruptions = table.disruptions
         self._confirmation = OrderConfirmation(ledger, table)
         self.scanned = self._confirmation.scanned
+        self._closing = BurstClosing()
+        self.is_superseded = table.bursts.is_superseded
         self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
         self._next_poll_s = 0.0
         self._next_review_s = 0.0
@@ -121,7 +128,8 @@ class Ordering:
         removed = {offset: records.pop(offset) for offset in offsets if offset in records}
         if not records:
             self._records.pop(origin, None)
-        for offset, (order, key, value, _) in removed.items():
+        for offset, (order, key, value, _, revision) in removed.items():
+            self._closing.discard(order, key, revision)
             self.cached_bytes -= len(value)
             self._locations[key].remove((origin, offset))
             if not self._locations[key]:
@@ -145,11 +153,13 @@ class Ordering:
 
     def poll(self, now: float) -> list[Propose]:
         """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
+        closes: list[Propose] = []
         if now >= self._next_poll_s and self._locations:
             self._requeue_heads(now)
+            closes += map(Propose, self._closing.commands(self._orders_to_refresh, now))
             if now >= self._next_review_s:
                 self._drop_finished(now)
-        return self._confirmation.poll(now)
+        return closes + self._confirmation.poll(now)
 
     def _requeue_heads(self, now: float) -> None:
         if self._disruptions != (disruptions := self._table.disruptions):
@@ -175,16 +185,19 @@ class Ordering:
         return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REFRESHED_ORDER * len(self._orders_to_refresh)
 
     def _drop_finished(self, now: float) -> None:
-        """Drop the records of tasks that are already finished."""
+        """Drop the records that are superseded, or whose tasks are already finished."""
         self._next_review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
         keys = list(self._locations)
         for origin, records in self._remove_keys(compress(keys, self._ledger.executed(keys))).items():
             self._index.complete(origin, list(records))
+        for origin, records in list(self._records.items()):
+            if superseded := [at for at, one in records.items() if self.is_superseded(one.key, one.revision)]:
+                self._index.complete(origin, list(self.remove(origin, superseded)))
 
     def _hold_back_non_heads(self, records: RawRecords, now: float) -> RawRecords:
         """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering."""
         keys = keys_or_zeros(records.keys)
-        ready_positions = []
+        ready_positions, superseded_offsets = [], []
         head_and_keys = cache(self._head_and_keys)
         for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
             try:
@@ -192,15 +205,28 @@ class Ordering:
                 order = envelope.order if key else 0
             except RecordError:
                 order = 0
-            if not order or (head := head_and_keys(order)[0]) == key:
+            if not order:
                 ready_positions.append(at)
                 continue
-            self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms))
+            # Read the order first. A key is listed only after its revision was chosen.
+            (head, keys_of_order), revision = head_and_keys(order), envelope.revision
+            is_open = bool(revision) and not self._table.bursts.is_chosen(key, revision)
+            if is_open and self.is_superseded(key, revision):
+                superseded_offsets.append(offset)
+                continue
+            if head == key and not is_open:
+                ready_positions.append(at)
+                continue
+            self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms, revision))
             self._start_watching(order, head)
-            _, keys_of_order = head_and_keys(order)
-            if key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
+            if is_open:
+                self._closing.add(order, key, revision)
+                self.poll_soon(now)
+            elif key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
                 self._confirmation.notice((order, key), now)
                 self.poll_soon(now)
+        if superseded_offsets:
+            self._index.complete(records.origin, superseded_offsets)
         return records.only(ready_positions)
 
     def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:

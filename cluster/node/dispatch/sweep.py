@@ -37,7 +37,7 @@ from quorate.cluster.node.dispatch.renamed_task import renamed
 from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros, revision_of
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.legacy_topics import is_legacy
 from quorate.cluster.values.log.log_events import Fetched
@@ -296,7 +296,8 @@ class Sweep:
         blocked = blocked_keys(claims.values(), self._ledger, own_is_free=False)
         by_action: dict[str, list[int]] = {}  # positions in `group`
         for position, key in enumerate(keys):
-            if key in executed:
+            # A superseded record of a debounced task must not cancel the task, even if a purge covers that record.
+            if key in executed or self._ordering.is_superseded(key, revision_of(group.values[position])):
                 action = _REMOVE
             elif not key or key in blocked or self._is_busy(key):
                 action = _KEEP

@@ -1,1 +1,1 @@
-"""Order keys: the table of ordered tasks (`task_order.py`) and its cleanup. `dispatch/ordering.py` applies it."""
+"""Order keys (`task_order.py`), debouncing (`bursts.py`) and their cleanup. `dispatch/ordering.py` applies both."""

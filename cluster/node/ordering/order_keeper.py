@@ -10,23 +10,27 @@ from __future__ import annotations
 
 import time
 
-from quorate.cluster.node.ordering.order_upkeep import OrderUpkeep
+from quorate.cluster.node.ordering.order_upkeep import BurstUpkeep, OrderUpkeep
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.consensus import KeyService
 
 
 class OrderKeeper:
-    """Drives `OrderUpkeep`, which starts afresh in each Raft term."""
+    """Drives `OrderUpkeep` and `BurstUpkeep`, which start afresh in each Raft term."""
 
     def __init__(self, ledger: KeyService, table: OrderTable) -> None:
         self._ledger, self._table = ledger, table
         self._term, self._upkeep = 0, OrderUpkeep(table, ledger.executed)
+        self._burst_upkeep = BurstUpkeep(table.bursts, ledger.executed)
 
     def propose(self) -> None:
         """Propose the commands that are due. Call this about once a second; a lost command is proposed again."""
-        if self._table.is_unused or not (raft := self._ledger.statistics()).is_leader:
+        is_unused = self._table.is_unused and self._table.bursts.is_unused
+        if is_unused or not (raft := self._ledger.statistics()).is_leader:
             return
         if raft.term != self._term:
             self._term, self._upkeep = raft.term, OrderUpkeep(self._table, self._ledger.executed)
-        for command in self._upkeep.poll(time.monotonic()):
+            self._burst_upkeep = BurstUpkeep(self._table.bursts, self._ledger.executed)
+        now, wall_ms = time.monotonic(), time.time_ns() // 1_000_000
+        for command in (*self._upkeep.poll(now), *self._burst_upkeep.poll(now, wall_ms)):
             self._ledger.command_future(command)

@@ -3,7 +3,8 @@
 For each *order* (the tasks that share an order key and run one at a time), that Raft-replicated table lists the tasks'
 integer *keys*. A submit appends its key, stores the task in Kafka, and then *confirms* the key.
 
-It proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks.
+It proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks. It also cleans up
+the table of debounced tasks (`bursts.py`).
 """
 
 from __future__ import annotations
@@ -13,10 +14,12 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
+from quorate.cluster.node.ordering.bursts import ROWS_MAX, Burst, BurstTable, age, forget
 from quorate.cluster.node.ordering.key_list import AreExecuted, KeyList
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove, skip
 
 SKIP_AFTER_S = 30.0  # every repeated submit starts this time again
+GENERATION_S = 300.0  # a repeated debounced submit is recognized for at least this long
 POLLS_PER_PASS = 60  # a large table is examined in this many parts, one per poll
 
 
@@ -67,3 +70,30 @@ class OrderUpkeep:
         executed = self._are_executed([key for _, key in firsts])
         finished = [pair for pair, is_executed in zip(firsts, executed, strict=True) if is_executed]
         return commands + [remove(finished[at : at + PAIRS_MAX]) for at in range(0, len(finished), PAIRS_MAX)]
+
+
+class BurstUpkeep:
+    """Finds the commands that free finished and abandoned bursts, and old submit keys."""
+
+    def __init__(self, table: BurstTable, are_executed: AreExecuted) -> None:
+        self._table, self._are_executed = table, are_executed
+        self._unseen: Iterator[tuple[int, Burst]] = iter(())
+        self._part_size = 0
+        self._aged_s: float | None = None
+
+    def poll(self, now: float, wall_ms: int) -> list[list[Any]]:
+        """Return the commands to propose. Call this about once a second."""
+        table, commands = self._table, []
+        if self._aged_s is None or not table.submit_keys:
+            self._aged_s = now
+        elif now - self._aged_s >= GENERATION_S:
+            self._aged_s = now
+            commands.append(age())
+        bursts = list(islice(self._unseen, self._part_size))
+        if len(bursts) < self._part_size or not bursts:
+            self._unseen, self._part_size = table.items(), max(2 * ROWS_MAX, len(table) // POLLS_PER_PASS)
+        executed = self._are_executed([key for key, _ in bursts])
+        over = [
+            key for (key, one), is_done in zip(bursts, executed, strict=True) if is_done or one.is_abandoned(wall_ms)
+        ]
+        return commands + [forget(over[at : at + ROWS_MAX], wall_ms) for at in range(0, len(over), ROWS_MAX)]

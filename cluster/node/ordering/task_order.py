@@ -27,6 +27,7 @@ from typing import Any
 
 import msgpack
 
+from quorate.cluster.node.ordering.bursts import BurstTable
 from quorate.cluster.node.ordering.key_list import KeyList
 from quorate.consensus import CommandRefused, Context
 from quorate.consensus.ledger.packed.packed_map import PackedMap
@@ -75,6 +76,7 @@ class OrderTable:
         number: The sequence number of the latest command applied, or 0 if there was none.
         oldest_unconfirmed: The sequence number of the command that appended the oldest unconfirmed key, or 0.
         disruptions: Changes whenever a list may have lost a confirmed key whose task is unfinished. Not replicated.
+        bursts: The table of debounced tasks, which appends to these lists. The ledger needs both tables.
     """
 
     name = "task_order"
@@ -86,6 +88,7 @@ class OrderTable:
         # For each unconfirmed pair, oldest first, the sequence number of the command that last appended it.
         self._unconfirmed: dict[Pair, int] = {}
         self.tasks = self.number = self.oldest_unconfirmed = self.disruptions = 0
+        self.bursts = BurstTable(self)
 
     def __len__(self) -> int:
         return len(self._lists)
@@ -105,6 +108,17 @@ class OrderTable:
 
     def items(self) -> Iterator[tuple[int, KeyList]]:
         return ((order, KeyList(packed)) for order, packed in self._lists.items())
+
+    def is_idle(self, order: int, context: Context) -> bool:
+        """Return whether all tasks of an order have finished."""
+        return all(abs(key) in context.executed for key in self.keys_of(order))
+
+    def enqueue(self, order: int, key: int, context: Context) -> None:
+        """Append the key of a stored task, as part of another table's command."""
+        self.apply(confirm([(order, key)]), context)
+
+    def dequeue(self, order: int, key: int, context: Context) -> None:
+        self.apply(remove([(order, key)]), context)
 
     def apply(self, command: list[Any], context: Context) -> list[int]:
         """Apply a command. Return the keys that an append had to refuse because of a limit."""

@@ -10,7 +10,8 @@
 4. Write the record to the task topic or, if the task is delayed, to a delay topic.
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
-and `order_key`, which makes the tasks that share it run one at a time.
+and `order_key`, which makes the tasks that share it run one at a time. Tasks with a `debounce_key` get their key from
+the ledger as they are written (`debounced_store.py`).
 
 During an upgrade from version 0.1 or 0.2, records are written without a header to the topics of those versions.
 """
@@ -32,6 +33,8 @@ from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.submitting.admission import Admission
 from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning, rebuilds_models
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store, why_ledger_failed
+from quorate.cluster.node.submitting.debounced_store import Debounced
+from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
@@ -51,6 +54,7 @@ from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import DUE, PRIORITIES, delay_topic, tasks_topic
 from quorate.cluster.values.refusals import (
+    DEBOUNCING_NEEDS_UPGRADE,
     encode_new_task,
     order_digest,
     predecessor_refusal,
@@ -60,7 +64,7 @@ from quorate.cluster.values.refusals import (
     tenant_digest,
     unique_until_ms,
 )
-from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of
+from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of, must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
 from quorate.consensus import ConsensusError, KeyService
@@ -72,6 +76,7 @@ BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to cat
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
 NOT_ACKNOWLEDGED = "Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
+OWNERSHIP_UNCONFIRMED = "a quorum has not yet confirmed that this cluster owns the Kafka topics"
 
 _handler_and_module = attrgetter("handler", "module")
 
@@ -105,6 +110,7 @@ class Submits:
         may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
         absent: Returns the handlers of remote workers that have not reconnected since this node restarted. Tasks for
             these handlers are still accepted.
+        debounced: Stores the tasks that have a debounce key. Without it, they are refused.
     """
 
     def __init__(
@@ -124,10 +130,11 @@ class Submits:
         writes_task_log: Callable[[], bool],
         may_issue_keys: Callable[[float], bool] = lambda _timeout_s: True,
         absent: Callable[[], Collection[str]] = tuple,
+        debounced: DebouncedSubmits | None = None,
     ) -> None:
         self._prefix, self._ledger = prefix, ledger
         self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
-        self._blocks = KeyBlocks(ledger)
+        self._blocks, self._debounced = KeyBlocks(ledger), debounced
         self._may_issue_keys, self._absent_handlers = may_issue_keys, absent
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
@@ -175,6 +182,7 @@ class Submits:
         records: list[tuple[str, int, bytes]] = []
         indexes: list[int] = []
         ledger_tasks: dict[int, ToStore] = {}
+        debounced: dict[int, Debounced] = {}
         failed_orders: set[str] = set()  # after a refusal, later tasks with the same order key are refused too
         for index, (task, route) in enumerate(zip(tasks, routes, strict=True)):
             if answers[index] is not None:
@@ -186,6 +194,10 @@ class Submits:
                 answers[index] = predecessor_refusal(key)
                 continue
             try:
+                if task.debounce_key:
+                    envelope = encode_new_task(task, route.options, int(now_ms), 0, with_tenant=True)
+                    debounced[index] = Debounced(replace(task, key=key), envelope, route.queue.lane)
+                    continue
                 topic, [value], due_ms = self._encode(task, [task.arguments], route, now_ms)
             except RecordError as error:
                 answers[index] = Submitted(key=key, error=str(error), code="too-large")
@@ -204,6 +216,9 @@ class Submits:
                 answers[index] = stored
         if ledger_tasks:
             self._store_via_ledger(ledger_tasks, answers, max(0.1, deadline - time.monotonic()))
+        if debounced:
+            for index, stored in zip(debounced, self._store_debounced([*debounced.values()], deadline), strict=True):
+                answers[index] = stored
         answered = [answer for answer in answers if answer is not None]
         self._count_stored(tasks, answered)
         return self._with_warnings(tasks, answered)
@@ -211,7 +226,7 @@ class Submits:
     def _share_one_verdict(self, tasks: SimilarTasks) -> bool:
         """Return whether the tasks need nothing from the ledger, and validating one of them validates all."""
         return (
-            not (tasks.shared.unique or tasks.shared.order_key or has_prefix(tasks.arguments))
+            not (tasks.shared.unique or must_arrive_in_order(tasks) or has_prefix(tasks.arguments))
             and 0 < min(tasks.keys) <= max(tasks.keys) < self._ledger.high_water()
             and max(map(len, tasks.arguments)) < PAYLOAD_BYTES_MAX // 2
             and len(set(map(call_shape, tasks.arguments))) == 1
@@ -320,9 +335,7 @@ class Submits:
             return []
         deadline = time.monotonic() + timeout_s
         if not self._may_issue_keys(timeout_s):
-            raise Unavailable(
-                "cannot reserve keys for new tasks: a quorum has not yet confirmed that this cluster owns the Kafka topics"
-            )
+            raise Unavailable(f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}")
         try:
             return self._blocks.issue_keys(count, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
@@ -379,6 +392,15 @@ class Submits:
             self.counters["unique_bound"] += sum(not result.was_bound for result in unique_results)
             self.counters["unique_met"] += sum(result.was_bound for result in unique_results)
             self.counters["unique_stored_again"] += sum(result.was_stored_again for result in unique_results)
+
+    def _store_debounced(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
+        if self._debounced is None or not self._writes_task_log():
+            error = DEBOUNCING_NEEDS_UPGRADE
+        elif not self._may_issue_keys(max(0.0, deadline - time.monotonic())):
+            error = f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}"
+        else:
+            return self._debounced.store(submits, deadline)
+        return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
 
     def _routes(self, tasks: Sequence[NewTask], copies: int = 1) -> list[_Route | Submitted]:
         """Return each task's route or refusal, computed once per combination of handler, kind and options."""
@@ -501,5 +523,5 @@ class Submits:
         """Wait until keys may be issued, and return the remaining time. Raises `TimeoutError`."""
         deadline = time.monotonic() + timeout_s
         if not self._may_issue_keys(timeout_s):
-            raise TimeoutError("a quorum has not yet confirmed that this cluster owns the Kafka topics")
+            raise TimeoutError(OWNERSHIP_UNCONFIRMED)
         return max(0.0, deadline - time.monotonic())

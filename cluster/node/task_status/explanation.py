@@ -159,9 +159,10 @@ class _Explainer:
             )
         if (first := facts.waits_for) is not None:
             more = f", and for {facts.predecessors - 1} more after that one" if facts.predecessors > 1 else ""
+            option = "debounce" if facts.envelope is not None and facts.envelope.revision else "order"
             yield (
                 "order",
-                f"the task is waiting for task {first.key}, which has the same order key and is {first.state.value}{more}: "
+                f"the task is waiting for task {first.key}, which has the same {option} key and is {first.state.value}{more}: "
                 f"see `quorate explain {first.key}`",
             )
         for pause in facts.paused:

@@ -215,6 +215,8 @@ class Explanations:
         """
         # `_orders` lists task 12 as -12 until the task's record is confirmed to be in Kafka. Count such tasks too.
         unfinished = [abs(task_id) for task_id in self._orders.keys_of(order).unfinished(self._ledger.executed)]
+        if (burst := self._orders.bursts.get(facts.status.key)) is not None and not burst.is_closed:
+            unfinished.append(facts.status.key)  # a debounced task is listed only when its turn has come
         if facts.status.key not in unfinished[1:]:
             return facts
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))

@@ -29,6 +29,7 @@ from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.node.lifecycle.run_rules import ABANDONED
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
+from quorate.cluster.node.topics.lost_bursts import rebuild_bursts
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
@@ -91,6 +92,7 @@ class LedgerRebuild:
             while batch := list(islice(reserved_keys, KEYS_PER_MARK)):
                 self._ledger.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
             queued -= keys
+        rebuild_bursts(self._kafka, self._prefix, self._ledger, self._orders.bursts)
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in keys_by_outcome.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
         return LedgerLoss(now_ms, first_new_key, covering_ranges(queued, RANGES_MAX))

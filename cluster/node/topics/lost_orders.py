@@ -17,6 +17,7 @@ from quorate.cluster.kafka.queries.span_reader import record_keys
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.node.dispatch.held import blocked_keys
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
+from quorate.cluster.node.topics.lost_bursts import drop_lost_bursts
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics
@@ -64,8 +65,10 @@ class LostOrders:
         self._checked_stamps, self._checked_replacements = stamps, replacements
 
     def _search(self) -> bool:
+        kafka, prefix = self._settings.kafka_access, self._settings.prefix
         try:
-            return remove_lost_tasks(self._settings.kafka_access, self._settings.prefix, self._ledger, self._orders)
+            are_orders_settled = remove_lost_tasks(kafka, prefix, self._ledger, self._orders)
+            return drop_lost_bursts(kafka, prefix, self._ledger, self._orders.bursts) and are_orders_settled
         except (Unavailable, ConsensusError, TimeoutError) as error:
             _log.warning("orders_not_checked why=%s: retrying", error)
             return False

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import msgpack
 
 from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.envelope import revision_of
 from quorate.cluster.values.log.topics import DUE, PRIORITIES, QUEUES
 
 MAGIC = b"QD"
@@ -38,6 +39,18 @@ def replacement_of(key: int, delayed: Delayed) -> str:
     replicates. A node that reads the original record and finds the idempotency key confirmed drops the record.
     """
     return f"now:{key}:{delayed.due_ms}:{zlib.crc32(delayed.value)}"
+
+
+class RecordId(NamedTuple):
+    """What the ledger needs to tell whether a delayed record is obsolete. See `replacement_of` and `Envelope.revision`."""
+
+    key: int
+    replacement: str
+    revision: int
+
+
+def record_id(key: int, delayed: Delayed) -> RecordId:
+    return RecordId(key, replacement_of(key, delayed), revision_of(delayed.value))
 
 
 def encode_delayed(delayed: Delayed) -> bytes:

@@ -50,6 +50,7 @@ ORIGINAL_GUARANTEE = "asked"
 TENANT = "tenant"  # the digest of the tenant ID; omitted if the record's queue header has it (`log_record.py`)
 ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
 COST = "cost"  # the units that the task uses of weighted limits; omitted if it is 1
+REVISION = "revision"  # of a debounced task, which has one record per submit; only one revision runs
 FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
 TRACE = "trace"  # the `traceparent` of the span that submitted it
 METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
@@ -64,6 +65,7 @@ _KEY = struct.Struct(">Q")
 _ARRAY_HEADER = struct.Struct(">BI")  # of a msgpack array: the type byte 0xDD and the length
 _PACKED_SEPARATOR = b"\xcf" + _KEY.pack(SEPARATOR)  # a random number, as a msgpack uint64
 _LEADING_ELEMENTS = tuple(enumerate([SEPARATOR, *HEAD]))  # see `decode_columns`
+_REVISION_NAME = REVISION.encode()
 KEY_MAX = 2**63 - 1
 _TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # W3C format
 
@@ -99,6 +101,12 @@ class Envelope:
         """The units that the task uses of each weighted limit."""
         found = self.options.get(COST, 1)
         return found if type(found) is int and found > 0 else 1
+
+    @property
+    def revision(self) -> int:
+        """The number of this record among those of a debounced task, or 0 if the task is not debounced."""
+        found = self.options.get(REVISION, 0)
+        return found if type(found) is int and 0 < found <= KEY_MAX and self.order else 0
 
     @property
     def trace(self) -> str:
@@ -237,6 +245,16 @@ def decode_envelope(value: bytes | None) -> Envelope:
     return Envelope(
         handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms, options=options
     )
+
+
+def revision_of(value: bytes) -> int:
+    """Return the revision of an encoded task, or 0 if it has none or is invalid. Most tasks are not decoded."""
+    if value.startswith(HEAD) or _REVISION_NAME not in value:
+        return 0
+    try:
+        return decode_envelope(value).revision
+    except RecordError:
+        return 0
 
 
 def decode_columns(values: Sequence[bytes | None]) -> Columns | None:

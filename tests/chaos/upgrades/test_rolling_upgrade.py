@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from quorate import Client, QuorateError
+from quorate import Client, QuorateError, Unavailable
 from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
@@ -107,6 +107,16 @@ def test_old_and_new_nodes_share_the_work_and_a_node_can_roll_back(
                 member.start(version)
                 await_ready(client, members)
                 client.wait(keys[-3:], WITHIN_S)
+        # An old node refuses a debounced task instead of ignoring the option, and a new one waits for the old one.
+        for member in (second, first):
+            with (
+                Client(member.api, timeout_s=2) as one,
+                pytest.raises(Unavailable, match=r"all nodes run version 0\.4"),
+            ):
+                one.options(debounce_key="doc").submit("at_least_once", str(effects))
+        second.stop()
+        second.start()
+        keys.append(client.options(debounce_key="doc").submit("at_least_once", str(effects)).key)
         assert_each_runs_once(client, keys, effects)
 
 

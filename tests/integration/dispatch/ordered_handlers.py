@@ -55,6 +55,12 @@ def postponed(log: str) -> None:
     raise RetryLater(3600)
 
 
+@handler(lane="io-short")
+def reindex(log: str, edit: int, context: Context, gate: str = "") -> int:
+    _run(log, context, gate)
+    return edit
+
+
 if NODE == "node4":
 
     @handler(lane="io-short")

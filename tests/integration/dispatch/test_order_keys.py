@@ -1,4 +1,4 @@
-"""Tasks with the same order key run one at a time and in order, on three real voters and a non-voting node."""
+"""Tasks with the same order key or debounce key run one at a time, on three real voters and a non-voting node."""
 
 from __future__ import annotations
 
@@ -42,6 +42,11 @@ class Ordered:
         key = self.client.reserve(SPREAD)[0]
         submitter = self.client.options(**{"order_key": self.order_key, "key": key, **options})
         return submitter.submit(handler, str(self.log), *args).key
+
+    def edit(self, number: int, delay_s: float = 0.0, **options: float) -> int:
+        """Submit a debounced task, which waits for the gate and returns `number`."""
+        submitter = self.client.options(debounce_key=self.order_key, delay_s=delay_s, **options)
+        return submitter.submit("reindex", str(self.log), number, gate=str(self.gate)).key
 
     def events(self) -> list[tuple[str, int, str]]:
         lines = map(str.split, self.log.read_text().split("\n")[:-1])
@@ -191,6 +196,52 @@ def test_the_example_books_each_account_in_order(cluster: Ordered) -> None:
     command = [sys.executable, str(EXAMPLES / "ordering.py")]
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=WITHIN_S, check=True)
     assert ended.stdout == "ann [900, -300, 20]\nbob [900, -300, 20]\n"
+
+
+def test_a_burst_runs_once_and_edits_during_the_run_give_one_more(cluster: Ordered) -> None:
+    [first] = {cluster.edit(number, delay_s=3600) for number in range(1, 5)}
+    until(lambda: cluster.client.status(first).state is TaskState.DELAYED, "the task is delayed", WITHIN_S)
+    assert cluster.edit(5, delay_s=0.2) == first
+    cluster.await_start(first)
+    second = cluster.edit(6)
+    cluster.await_blocker(second, first)
+    assert cluster.edit(7) == second
+    cluster.gate.touch()
+    cluster.finish_in_order([first, second])
+    assert [cluster.client.result(key, WITHIN_S) for key in (first, second)] == [5, 7]
+    assert len(cluster.events()) == 4
+
+
+def test_a_debounced_task_starts_after_its_maximum_delay(cluster: Ordered) -> None:
+    def edit_again() -> bool:
+        cluster.edit(1, delay_s=1, max_delay_s=1.5)
+        return bool(cluster.events())
+
+    until(edit_again, "a task has started despite continuous submits", WITHIN_S)
+
+
+def test_a_debounced_submit_joins_no_purged_or_cancelled_task(cluster: Ordered) -> None:
+    purged = cluster.edit(1, delay_s=3600)
+    cluster.client.purge("handler:reindex")
+    cancelled = cluster.edit(2, delay_s=3600)
+    assert cluster.client.cancel([cancelled])[0]
+    last = cluster.edit(3, delay_s=3600)
+    until(lambda: not cluster.client.run_now([last])[0].error, "the task is due", WITHIN_S)
+    cluster.gate.touch()
+    assert cluster.client.result(last, WITHIN_S) == 3
+    cluster.client.wait([purged, cancelled], WITHIN_S)
+    assert {one.state for one in cluster.client.statuses([purged, cancelled])} == {TaskState.CANCELLED}
+
+
+def test_debouncing_survives_the_death_of_the_node_that_runs_the_task(cluster: Ordered) -> None:
+    first = cluster.edit(1)
+    name, second = cluster.await_start(first), cluster.edit(2)
+    cluster.local.kill(name)
+    assert cluster.edit(3) == second
+    cluster.local.restart_node(name, timeout_s=WITHIN_S)
+    cluster.gate.touch()
+    cluster.finish_in_order([first, second])
+    assert [cluster.client.result(key, WITHIN_S) for key in (first, second)] == [1, 3]
 
 
 def test_the_order_survives_a_suspended_node(cluster: Ordered) -> None:

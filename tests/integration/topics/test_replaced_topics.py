@@ -222,7 +222,7 @@ def test_tasks_run_after_all_topics_were_replaced_under_running_nodes(kafka_part
         broker.stop()
 
 
-def test_an_order_key_continues_after_the_topics_were_replaced_while_the_node_was_stopped(
+def test_order_and_debounce_keys_continue_after_the_topics_were_replaced_while_the_node_was_stopped(
     kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     cluster = LocalCluster(tmp_path, 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
@@ -230,12 +230,17 @@ def test_an_order_key_continues_after_the_topics_were_replaced_while_the_node_wa
         [node] = cluster.up()["nodes"]
         with Client(node["api"], timeout_s=WITHIN_S) as client:
             block_the_order(client, tmp_path, kafka, topic_prefix)
+            client.pause("handler:doubled")
+            client.options(debounce_key="doc", max_delay_s=0.001).submit("doubled", 1)  # its deadline will close it
             until(lambda: list(tmp_path.rglob(FILE_NAME)), "the topic IDs are stored")
             cluster.kill(node["name"])
             delete(kafka, all_topics(topic_prefix))
             cluster.restart_node(node["name"], timeout_s=WITHIN_S)
             cluster.up()  # waits until the node is ready
+            debounced = client.options(debounce_key="doc").submit("doubled", 3)
+            client.resume("handler:doubled")
             assert client.options(order_key="account").submit("doubled", 2).result(WITHIN_S) == 4
+            assert debounced.result(WITHIN_S) == 6
     finally:
         cluster.down()
 

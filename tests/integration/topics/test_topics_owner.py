@@ -205,6 +205,9 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         until_there(effects / str(begun), "pid-")
         client.pause("handler:works")
         waiting = [one.key for one in client.submit_many("works", [(str(effects),)] * 30)]
+        (edits := tmp_path / "edits").mkdir()
+        for folder in (tmp_path / "superseded", edits):
+            debounced = client.options(debounce_key="doc").submit("works", str(folder)).key
     psutil.Process(node["pid"]).kill()
     lost.down()
     shutil.rmtree(node["data_dir"])
@@ -221,12 +224,13 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         with Client(node["api"], timeout_s=WITHIN_S) as client:
             fresh = client.submit("works", str(effects))
             # Then
-            assert fresh.result(WITHIN_S) == fresh.key > max(waiting)
+            assert fresh.result(WITHIN_S) == fresh.key > debounced > max(waiting)
             deadline = time.monotonic() + WITHIN_S
             while not {int(file.name) for file in effects.iterdir()} >= {*done, *waiting}:
                 assert time.monotonic() < deadline, "not all that waited has run"
                 time.sleep(0.05)
-            client.wait([begun], WITHIN_S)
+            client.wait([begun, debounced], WITHIN_S)
+            assert [file.name for file in edits.iterdir()] == [str(debounced)]
             words = (effects / str(begun)).read_text().split()
             assert [word for word in words if "pid" not in word] == ["run-1", "effect", "check-True"]
             assert {one.state for one in client.statuses([*done, no_result])} == {TaskState.DONE}

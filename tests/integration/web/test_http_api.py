@@ -147,6 +147,13 @@ def test_an_unfinished_task_reports_its_status_and_can_be_cancelled(api: Api) ->
     assert api.result(key)[1]["code"] == "cancelled"
 
 
+def test_debounced_submits_share_a_task_with_the_latest_arguments(api: Api, node: WebNode) -> None:
+    status, first = api.call("POST", "/tasks", json=ADD | {"debounce_key": "sum", "delay_s": 3600, "max_delay_s": 7200})
+    second = api.call("POST", "/tasks", json=ADD | {"debounce_key": "sum", "args": [4, 5]})
+    assert (status, second) == (201, (200, {"key": first["key"], "is_new": False}))
+    assert node.client.result(int(first["key"]), 60) == 9
+
+
 def test_a_repeated_submit_is_one_task(api: Api, node: WebNode) -> None:
     submit = partial(api.call, "POST", "/tasks", {"Idempotency-Key": "order-7"}, json=ADD)
     status, first = submit()

@@ -23,7 +23,8 @@ pytestmark = pytest.mark.unit
 DEFINED: dict[str, Any] = {one.name: one.default for one in TASK_OPTIONS}
 OF_CALLERS = {"at" if name == "at_ms" else name for name in DEFINED}  # people give times with their zone
 OF_ONE_TASK = {"unique", "unique_for_s"}
-APART = {"priority", "tenant", "order_key", "cost"}  # may be arguments of a handler, so `options` takes them
+UNSCHEDULED = {"tenant", "order_key", "cost", "debounce_key", "max_delay_s"}
+APART = {"priority", *UNSCHEDULED}  # may be arguments of a handler, so `options` takes them
 OF_TIME = {"delay_s", "at", "when_due"}  # a schedule has times of its own
 
 
@@ -54,10 +55,10 @@ def test_the_command_has_a_flag_for_each() -> None:
 
 
 def test_a_schedule_takes_all_but_those_of_time() -> None:
-    assert set(get_type_hints(ScheduleOptions)) >= OF_CALLERS - OF_ONE_TASK - OF_TIME - {"tenant", "order_key", "cost"}
-    assert set(get_type_hints(Schedule)) >= (
-        OF_CALLERS - OF_ONE_TASK - OF_TIME - {"expires_s", "tenant", "order_key", "cost"}
-    ) | {"expires_ms"}
+    assert set(get_type_hints(ScheduleOptions)) >= OF_CALLERS - OF_ONE_TASK - OF_TIME - UNSCHEDULED
+    assert set(get_type_hints(Schedule)) >= (OF_CALLERS - OF_ONE_TASK - OF_TIME - {"expires_s", *UNSCHEDULED}) | {
+        "expires_ms"
+    }
 
 
 def test_the_wire_carries_each() -> None:

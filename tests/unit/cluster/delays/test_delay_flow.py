@@ -8,7 +8,7 @@ from quorate.cluster.kafka.consuming.truncation import TruncationDetector
 from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
 from quorate.cluster.node.delays.delay_instructions import Move, Pause, Resume, TierPartition, TierRecord
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed, replacement_of
+from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed, record_id
 from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.queues import QueueId
 
@@ -124,7 +124,7 @@ def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires()
         dead=lambda *_: ("dead", b""),
     )
     old, retry = (Delayed(NOW_MS + 100, "normal", value) for value in (b"first attempt", b"second attempt"))
-    flow = DelayFlow(places, executed=lambda keys: [False] * len(keys), is_confirmed=replacement_of(7, old).__eq__)
+    flow = DelayFlow(places, executed=lambda keys: [False] * len(keys), is_replaced=record_id(7, old).__eq__)
     spot = TierPartition("q.delay.near", 0, 1)
     flow.assigned(spot, None, NOW_MS)
     records = [TierRecord(at, NOW_MS, encode_key(7), encode_delayed(one)) for at, one in enumerate((old, retry))]

@@ -36,6 +36,7 @@ GIVEN = {
     "when_due": "requeue",
     "expires_s": 30.0,
     "tenant": "acme",
+    "cost": 3,
 }
 
 
@@ -45,13 +46,16 @@ def row(task: NewTask, **changed: Any) -> OutboxRow:
 
 
 def test_every_option_of_a_task_is_in_its_row() -> None:
-    assert set(GIVEN) == {one.name for one in TASK_OPTIONS} - {"at_ms", "order_key"}, "this test knows all options"
+    others = {"at_ms", "order_key", "debounce_key", "max_delay_s"}
+    assert set(GIVEN) == {one.name for one in TASK_OPTIONS} - others, "this test knows all options"
     task = replace(new_task("ship", {"dealy_s": 1}, **GIVEN), key=7, unsure=("dealy_s",))  # type: ignore[arg-type]
     task = replace(task, trace="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", metadata=b"\x00\xff")
     due_ms = 1_800_000_060_001  # a delay is a time once it is written
     assert task_of(row(task), NOW_MS) == replace(task, delay_s=0.0, at_ms=due_ms)
     ordered = new_task("ship", [1], order_key="account:7")
     assert task_of(row(ordered), NOW_MS) == ordered
+    debounced = new_task("ship", [1], debounce_key="doc:1", delay_s=2, max_delay_s=30)
+    assert task_of(row(debounced), NOW_MS) == debounced
 
 
 def test_a_row_sorts_after_one_from_a_machine_with_a_faster_clock() -> None:

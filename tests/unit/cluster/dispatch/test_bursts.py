@@ -1,0 +1,132 @@
+"""The table of debounced tasks, its upkeep, and the steps of a submit."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from quorate.cluster.client.submitting.new_tasks import new_task
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
+from quorate.cluster.node.ordering import bursts
+from quorate.cluster.node.ordering.bursts import Joined, age, cancel, close, confirm, drop, join
+from quorate.cluster.node.ordering.order_upkeep import GENERATION_S, BurstUpkeep
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.submitting.debounced_store import Command, Debounced, Write, run_steps, store_debounced
+from quorate.cluster.values.refusals import encode_new_task
+from quorate.consensus import CommandRefused, Outcome, SingleLedger
+
+pytestmark = pytest.mark.unit
+
+ORDER, NOW_MS = 5, 1_800_000_000_000
+
+
+class Ledger(SingleLedger):
+    def __init__(self) -> None:
+        self.orders = OrderTable()
+        self.table = self.orders.bursts
+        super().__init__([self.orders, self.table])
+
+    def apply(self, command: list[Any]) -> Any:
+        return self.command(command, now_ms=0)
+
+    def join(self, order: int = ORDER, *, submit_key: int = 0, max_delay_ms: int = 0, after_ms: int = 0) -> Joined:
+        return Joined(*self.apply(join([(order, submit_key, max_delay_ms)], NOW_MS + after_ms))[0])
+
+    def submit(self, order: int = ORDER, *, submit_key: int = 0, **more: int) -> int:
+        joined = self.join(order, submit_key=submit_key, **more)
+        assert self.apply(confirm([(joined.key, joined.revision, submit_key)])) == [True]
+        return joined.key
+
+
+@pytest.fixture
+def ledger() -> Ledger:
+    return Ledger()
+
+
+def test_only_a_confirmed_submit_supersedes_a_record(ledger: Ledger) -> None:
+    key = ledger.submit()
+    assert ledger.join()[:2] == (key, 2)
+    assert not ledger.table.is_superseded(key, 1)
+    assert ledger.submit() == key
+    assert [ledger.table.is_superseded(key, revision) for revision in (1, 2, 3)] == [True, True, False]
+
+
+def test_a_burst_stays_open_until_the_task_before_it_has_finished(ledger: Ledger) -> None:
+    first = ledger.submit()
+    ledger.apply(close([(ORDER, first, 1)]))
+    second = ledger.submit()
+    ledger.apply(close([(ORDER, second, 1)]))
+    assert ledger.submit() == second != first
+    ledger.execute(first)
+    ledger.apply(close([(ORDER, second, 1), (ORDER, second, 2)]))
+    assert ledger.table.is_chosen(second, 2)
+    assert list(ledger.orders.keys_of(ORDER)) == [second]
+
+
+def test_a_submit_after_the_deadline_opens_the_next_burst(ledger: Ledger) -> None:
+    first = ledger.submit(max_delay_ms=100)
+    assert ledger.submit(max_delay_ms=100, after_ms=99) == first
+    assert ledger.submit(max_delay_ms=100, after_ms=100) != first
+    assert ledger.table.is_chosen(first, 2)
+
+
+def test_only_an_open_burst_is_cancelled(ledger: Ledger) -> None:
+    closed = ledger.submit()
+    ledger.apply(close([(ORDER, closed, 1)]))
+    still_open = ledger.submit()
+    ledger.apply(cancel([closed, still_open]))
+    assert (ledger.outcome(closed), ledger.outcome(still_open)) == (None, Outcome.CANCELLED)
+
+
+def test_a_lost_burst_is_dropped_unless_it_has_stored_another_record(ledger: Ledger) -> None:
+    key = ledger.submit()
+    ledger.submit()
+    ledger.apply(close([(ORDER, key, 2)]))
+    ledger.apply(drop([(ORDER, key, 1)]))
+    assert len(ledger.table) == 1
+    ledger.apply(drop([(ORDER, key, 2)]))
+    assert (len(ledger.table), len(ledger.orders)) == (0, 0)
+
+
+def test_the_leader_frees_finished_and_abandoned_bursts_and_old_submit_keys(ledger: Ledger) -> None:
+    finished, abandoned, waiting = ledger.submit(1, submit_key=7), ledger.join(2).key, ledger.submit(3)
+    ledger.execute(finished)
+    upkeep = BurstUpkeep(ledger.table, lambda keys: [ledger.outcome(key) is not None for key in keys])
+    for now in (0.0, 1.0, GENERATION_S, 2 * GENERATION_S):
+        assert ledger.join(1, submit_key=7) == Joined(finished)
+        for command in upkeep.poll(now, NOW_MS + int(1000 * now)):
+            ledger.apply(command)
+    assert [key for key, _ in ledger.table.items()] == [waiting]
+    assert (ledger.outcome(abandoned), ledger.table.submit_keys) == (Outcome.CANCELLED, 0)
+
+
+def test_a_full_table_refuses_only_new_bursts(ledger: Ledger, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bursts, "BURSTS_MAX", 1)
+    tasks = [new_task("reindex", [], debounce_key=name) for name in "aba"]
+    submits = [Debounced(task, encode_new_task(task, {}, NOW_MS, 0, with_tenant=True)) for task in tasks]
+
+    def perform(step: Command | Write) -> Any:
+        return ledger.apply(step.fields) if isinstance(step, Command) else [None] * len(step.records)
+
+    answers = run_steps(store_debounced(submits, lambda: NOW_MS, lambda *_: False), perform)
+    assert [(one.code, one.was_bound) for one in answers] == [("", False), ("resource-exhausted", False), ("", True)]
+
+
+def test_a_snapshot_restores_the_table_and_keeps_older_nodes_out(ledger: Ledger) -> None:
+    assert (ledger.table.is_unused, ledger.table.protocol_min) == (True, 0)
+    key = ledger.submit(submit_key=7)
+    ledger.apply(age())
+    restored = Ledger()
+    restored.table.load(list(ledger.table.freeze()), ledger.table.version)
+    assert restored.table.protocol_min == LINK_PROTOCOL_0_4
+    assert (restored.join(submit_key=7), restored.join()[:2]) == (Joined(key), (key, 2))
+
+
+@pytest.mark.parametrize(
+    "command", [join([(0, 0, 0)], 1), join([(1, 0, 0)], -1), close([(1, 0, 1)]), [bursts.OPCODE, "confirm", [[1]]]]
+)
+def test_a_malformed_command_is_refused(ledger: Ledger, command: list[Any]) -> None:
+    with pytest.raises(CommandRefused):
+        ledger.apply(command)
+    assert ledger.table.is_unused
