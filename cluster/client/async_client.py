@@ -172,10 +172,15 @@ class AsyncClient:
         return await self._run(self._conversation.submit(tasks, timeout_s, on_keys_assigned))
 
     async def submit_many(
-        self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
+        self,
+        handler: HandlerOrName,
+        arguments: Iterable[Arguments],
+        *,
+        unique_for_s: float = UNIQUE_FOR_S,
+        **options: Unpack[SharedOptions],
     ) -> AsyncTaskGroup:
         """Submit one task per element of `arguments`. See `Client.submit_many`."""
-        tasks = new_tasks(handler, arguments, **options)
+        tasks = new_tasks(handler, arguments, unique_for_s=unique_for_s, **options)
         return self.group([answer.key for answer in accepted(await self.submit_tasks(tasks))])
 
     def group(self, keys: Sequence[int]) -> AsyncTaskGroup:

@@ -208,6 +208,8 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         - `kind`: A category of the handler's work whose cost is measured separately, at most 100 characters.
         - `unique`: An idempotency key for deduplication, at most 1,000 characters. Submits with the same value, to any
           node, are one task.
+        - `unique_scope`: Derive `unique` from this text, the handler and the arguments, so that a parent task can repeat
+          its submits after a restart. Equal calls are separate tasks only within one `submit_many`.
         - `unique_for_s`: The deduplication window in seconds, counted from when the task is due. The default is one
           day. The value always stays taken until the task has finished, so 0 means only until then.
         - `guarantee`: `"exactly-once"` (the handler needs a check) or `"at-most-once"`, to override the guarantee of an
@@ -255,7 +257,12 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         return self._run(self._conversation.submit(tasks, timeout_s, on_keys_assigned))
 
     def submit_many(
-        self, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
+        self,
+        handler: HandlerOrName,
+        arguments: Iterable[Arguments],
+        *,
+        unique_for_s: float = UNIQUE_FOR_S,
+        **options: Unpack[SharedOptions],
     ) -> TaskGroup:
         """Submit one task per element of `arguments`, in batches of up to 1,000.
 
@@ -265,17 +272,18 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         Args:
             handler: A function decorated with `@handler`, or a handler's name.
             arguments: For each task, a sequence of positional arguments or a mapping of keyword arguments.
-            **options: Options for all tasks, as for `options`, except `unique`, `unique_for_s` and `key`.
+            unique_for_s: The deduplication window of the option `unique_scope`, in seconds.
+            **options: Options for all tasks, as for `options`, except `unique` and `key`.
 
         Returns:
-            The tasks as a `TaskGroup`, in order.
+            The tasks as a `TaskGroup`, in order. Tasks that already exist in the `unique_scope` have their first keys.
 
         Raises:
             Refused: A task is invalid, as for `submit`.
             Exhausted: The backlog is over its limit.
             Unavailable: Some tasks were not acknowledged in time but may have been stored.
         """
-        tasks = new_tasks(handler, arguments, **options)
+        tasks = new_tasks(handler, arguments, unique_for_s=unique_for_s, **options)
         return self.group([answer.key for answer in accepted(self.submit_tasks(tasks))])
 
     def group(self, keys: Sequence[int]) -> TaskGroup:

@@ -137,7 +137,13 @@ class Outbox:
         return OutboxSubmitter(self, options)
 
     def submit_many(
-        self, connection: Any, handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
+        self,
+        connection: Any,
+        handler: HandlerOrName,
+        arguments: Iterable[Arguments],
+        *,
+        unique_for_s: float = UNIQUE_FOR_S,
+        **options: Unpack[SharedOptions],
     ) -> list[int] | None:
         """Write one task per element of `arguments` to the outbox, all in the connection's open transaction.
 
@@ -145,15 +151,17 @@ class Outbox:
             connection: The database connection, as for `submit`.
             handler: A function decorated with `@handler`, or a handler's name.
             arguments: For each task, a sequence of positional arguments or a mapping of keyword arguments.
+            unique_for_s: The deduplication window of the option `unique_scope`, in seconds.
             **options: Options for all tasks, as for `Client.submit_many`.
 
         Returns:
             The keys, for `Client.group`, or `None` if no node issued them in time. The tasks are written either way.
+            The key of a task that already exists in the `unique_scope` is never used.
 
         Raises:
             Refused: The connection or a task is invalid, as for `submit`.
         """
-        return self._write(connection, new_tasks(handler, arguments, **options))
+        return self._write(connection, new_tasks(handler, arguments, unique_for_s=unique_for_s, **options))
 
     def submit_call(self, connection: Any, task: NewTask) -> int | None:
         """Write a task that was built by `new_task` to the outbox, in the connection's open transaction.

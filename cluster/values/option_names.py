@@ -10,9 +10,10 @@ from functools import lru_cache
 
 from quorate.cluster.values.task import TASK_OPTIONS
 
-OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at"}  # callers write `at` for the field `at_ms`
+# Callers write `at` for the field `at_ms`.
+OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at", "unique_scope"}
 # These were not options in version 0.1, so as keywords of `submit` they are still passed to the handler.
-NOT_SUBMIT_KEYWORDS = {"tenant", "order_key", "cost", "debounce_key", "max_delay_s"}
+NOT_SUBMIT_KEYWORDS = {"unique_scope", "tenant", "order_key", "cost", "debounce_key", "max_delay_s"}
 _HANDLER_OPTION_HINT = "it is an option of the handler: use @handler({}=...)"
 HINTS = {
     "countdown": "did you mean 'delay_s'?",

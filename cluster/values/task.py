@@ -123,6 +123,8 @@ class NewTask:
 
 
 TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
+# The option `unique_scope` has no field, because the client turns it into `unique`.
+UNIQUE_SCOPE_HELP = "Derive the idempotency key from this value, the handler and the arguments."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

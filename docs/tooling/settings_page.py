@@ -8,7 +8,7 @@ from dataclasses import MISSING, fields
 from docs.tooling import markdown
 from docs.tooling.cli_page import commands, default_of, parameters
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.task import TASK_OPTIONS
+from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP
 
 # The variables that no flag declares. A test fails if the source reads one that the page does not list.
 VARIABLES = {
@@ -73,7 +73,7 @@ def _task_options() -> Iterator[str]:
         name = "at" if option.name == "at_ms" else option.name
         default = f" Default: `{option.default!r}`." if option.default else ""
         items.append(f"`{name}`: {markdown.inline(option.metadata['help'])}{default}")
-    yield markdown.bullets(items)
+    yield markdown.bullets([*items, f"`unique_scope`: {UNIQUE_SCOPE_HELP}"])
 
 
 def _variables() -> Iterator[str]:

@@ -132,6 +132,15 @@ MUTANTS: dict[str, Mutant] = {
     "The retry of a dead task is checked only under its new key": Mutant(
         (Edit("cluster/node/lifecycle/steps.py", "(*task.record.retry_of, task.key), None", "(task.key,), None"),)
     ),
+    "A unique scope differs between a parent's attempts": Mutant(
+        (
+            Edit(
+                "cluster/client/submitting/unique_scope.py",
+                "_digest(scope, task)",
+                "_digest(__import__('uuid').uuid4().hex, task)",
+            ),
+        )
+    ),
     "A delay ends one second early": Mutant(
         (
             Edit(

@@ -51,6 +51,12 @@ def test_a_mutant_is_detected() -> None:
     assert re.search(r"I[68] is broken", run.stdout)
 
 
+@pytest.mark.parametrize("mutant", ["I18", "I18b"])
+def test_a_fan_out_whose_parts_change_is_detected(mutant: str) -> None:
+    run = simulate("--mutant", mutant, "--seeds", "20", "--jobs", "1", "--first")
+    assert "I18 is broken" in run.stdout, run.stdout + run.stderr
+
+
 def test_the_unmodified_library_fails() -> None:
     run = subprocess.run(
         [sys.executable, "-m", "tests.simulation.stock", "--seeds", "30", "--first"],

@@ -31,6 +31,8 @@ class TaskType(enum.Enum):
     # a second effect, so the cluster itself must keep the two attempts from overlapping.
     SLOW = "slow"
     UNIQUE = "unique"  # submitted with an idempotency key
+    FAN_OUT = "fan-out"  # submits its parts with `unique_scope`, and waits for them
+    PART = "part"  # submitted by a FAN_OUT task, whose number its effect has
     DELAYED = "delayed"
     CANCELLED = "cancelled"  # delayed, and cancelled as soon as it is accepted
     LIMITED = "limited"  # under a cluster-wide concurrency limit

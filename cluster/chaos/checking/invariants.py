@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from quorate.cluster.chaos.checking import checkers
+from quorate.cluster.chaos.checking import checkers, fan_outs
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.history import History
 
@@ -56,6 +56,9 @@ INVARIANTS: dict[str, Invariant] = {
     ),
     "a unique value is one task": Invariant(
         "All submits with the same unique value create one task", checkers.find_split_unique_values
+    ),
+    "a repeated fan-out has the same parts": Invariant(
+        "All attempts of a parent task get the same subtasks", fan_outs.find_wrong_parts
     ),
     "delayed tasks are never early": Invariant("Delayed tasks never run early", checkers.find_early_runs),
     "what is cancelled does not run": Invariant(

@@ -42,9 +42,9 @@ def recovery_times(history: History) -> list[float]:
 def prompt_first_effect_times(history: History) -> dict[int, float]:
     """Return the time of each task's first effect by key, for the tasks that should take effect promptly.
 
-    The others sleep before their effect, or wait behind a rate limit.
+    The others sleep before their effect, or wait for their subtasks or behind a rate limit.
     """
-    late_types = (TaskType.SLOW, TaskType.REMOTE, TaskType.RETRIED, TaskType.BACKLOGGED)
+    late_types = (TaskType.SLOW, TaskType.REMOTE, TaskType.RETRIED, TaskType.BACKLOGGED, TaskType.FAN_OUT)
     prompt_effects = (effect for effect in history.effects if effect.task_type not in late_types)
     return first_effect_times([*prompt_effects, *history.transfers])
 

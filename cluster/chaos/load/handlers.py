@@ -23,6 +23,7 @@ from pathlib import Path
 from quorate.cluster.chaos.checking.history import TaskType, Transfer
 from quorate.cluster.chaos.load.bank import connect, transfer
 from quorate.cluster.chaos.load.effects import LINE_CHECK, RETRY, SETTLE_S, has_line, now_s, write_effect
+from quorate.cluster.chaos.load.fan_out import chaos_fan_out as chaos_fan_out  # importing it registers it
 from quorate.cluster.chaos.load.workload import BANK_VARIABLE, SPECIAL_VARIABLE
 from quorate.executor import Batch, Call, Context, Retry, checks, handler
 

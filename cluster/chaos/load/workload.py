@@ -28,6 +28,7 @@ WEIGHTS = {
     TaskType.AT_MOST_ONCE: 10,
     TaskType.SLOW: 8,
     TaskType.UNIQUE: 15,
+    TaskType.FAN_OUT: 2,
     TaskType.DELAYED: 10,
     TaskType.CANCELLED: 3,
     TaskType.LIMITED: 5,
@@ -48,6 +49,9 @@ SLOW_S = (10.0, 20.0)  # the range of their durations
 
 # UNIQUE tasks are submitted with an idempotency key, `NewTask.unique`.
 SUBMITS_PER_VALUE = 3  # the average number of submits with the same idempotency key
+
+PART_S = (0.1, 2.0)  # the range of the durations of the parts of a FAN_OUT task
+FAILING_PARENT_SHARE = 0.3  # the fraction of FAN_OUT tasks that fail their first attempt, after submitting some parts
 
 DELAY_S = (0.5, 5.0)  # the range of the delays of DELAYED tasks
 CANCEL_S = 3.0  # the delay of CANCELLED tasks, which are cancelled right after they are submitted
@@ -86,6 +90,9 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
             cents = rng.randrange(1, 1000)
             transfer = (number, source, target, cents, work_s)
             return task_type, NewTask(handler="chaos_transfer", arguments=encode_arguments(transfer, {}))
+        case TaskType.FAN_OUT:
+            parent = (str(effects), number, round(rng.uniform(*PART_S), 3), rng.random() < FAILING_PARENT_SHARE)
+            return task_type, NewTask(handler="chaos_fan_out", arguments=encode_arguments(parent, {}))
         case TaskType.SLOW:
             slow = (str(effects), task_type.value, number, round(rng.uniform(*SLOW_S), 3))
             return task_type, NewTask(handler="chaos_slow", arguments=encode_arguments(slow, {}))

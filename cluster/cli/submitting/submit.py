@@ -38,7 +38,7 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.client.submitting.submit_errors import error_of
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask
+from quorate.cluster.values.task import UNIQUE_FOR_S, UNIQUE_SCOPE_HELP, NewTask
 from quorate.cluster.values.timing import WhenDue, read_moment
 from quorate.executor import Guarantee
 
@@ -50,6 +50,7 @@ def submit(
     ] = "[]",
     kind: Annotated[str, typer.Option(help=help_of(NewTask, "kind"))] = "",
     unique: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "unique"))] = "",
+    unique_scope: Annotated[str, typer.Option(metavar="VALUE", help=UNIQUE_SCOPE_HELP)] = "",
     unique_for_s: Annotated[float, duration_option("--unique-for", help_of(NewTask, "unique_for_s"))] = UNIQUE_FOR_S,
     guarantee: Annotated[
         Guarantee | None, typer.Option(help=help_of(NewTask, "guarantee"), show_default="the handler's")
@@ -94,6 +95,7 @@ def submit(
                     "--kind": kind,
                     "--priority": priority != "normal",
                     "--unique": unique,
+                    "--unique-scope": unique_scope,
                     "--unique-for": unique_for_s != UNIQUE_FOR_S,
                     "--guarantee": guarantee,
                     "--when-due": when_due is not WhenDue.RUN,
@@ -121,6 +123,7 @@ def submit(
             kind=kind,
             priority=priority,
             unique=unique,
+            unique_scope=unique_scope,
             unique_for_s=unique_for_s,
             guarantee=guarantee or "",
             delay_s=delay_s,
@@ -143,7 +146,7 @@ def submit(
         echo(answer.key)
         if answer.was_bound and not debounce_key:
             echo(
-                f"duplicate: task {answer.key} already has the unique value {unique!r}; no new task was created",
+                f"duplicate: task {answer.key} already has the unique value {task.unique!r}; no new task was created",
                 err=True,
             )
 

@@ -35,6 +35,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.json_tasks import FIELDS, task_from_json
 from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.client.submitting.submit_errors import error_of
+from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import predecessor_refusal, refuse_names, refuse_options
 from quorate.cluster.values.task import NewTask, Submitted
@@ -45,13 +46,8 @@ RETRYABLE_CODES = ("unavailable", "resource-exhausted")
 REPORTED_LINES_MAX = 1000  # duplicate or refused lines in the report; the journal has all of them
 CANNOT_RESUME = "a stream cannot be resumed, and submitting it again repeats the stored tasks that have no unique value"
 STANDARD_INPUT = ("-", "/dev/stdin")
-IDENTIFIERS = (
-    "unique",
-    "tenant",
-    "order_key",
-    "debounce_key",
-    "kind",
-)  # text options for which an export may have an integer
+# The text options for which an export may have an integer
+IDENTIFIERS = ("unique", "unique_scope", "tenant", "order_key", "debounce_key", "kind")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -96,22 +92,22 @@ def _journal_path(path: Path) -> Path:
     return path.with_name(path.name + ".quorate")
 
 
-def _parse(where: str, record: Any, default_handler: str | None) -> NewTask:
+def _parse(where: str, record: Any, default_handler: str | None, batch: ScopedBatch) -> NewTask:
     """Return a record's task. Beyond the HTTP API's format, accept null, integer identifiers and `kwargs`."""
-    kwargs = None
+    kwargs, scope = None, ""
     if isinstance(record, dict):
         given = {name: value for name, value in record.items() if value is not None or name not in FIELDS}
         integers = {name: str(given[name]) for name in IDENTIFIERS if type(given.get(name)) is int}
         record = {"handler": default_handler, **given, **integers}
-        kwargs = record.pop("kwargs", None)
+        kwargs, scope = record.pop("kwargs", None), record.pop("unique_scope", "")
     task = task_from_json(record, where, 'add a "handler" field, or give NAME on the command line')
-    if kwargs is None:
-        return task
     args = record.get("args", [])
-    if not isinstance(args, list) or not isinstance(kwargs, dict):
+    if kwargs is not None and not (isinstance(args, list) and isinstance(kwargs, dict)):
         raise Refused(f"{where}: with kwargs, args must be a list and kwargs an object")
     try:
-        return replace(task, arguments=call_task(task.handler, tuple(args), kwargs).arguments)
+        if kwargs is not None:
+            task = replace(task, arguments=call_task(task.handler, tuple(args), kwargs).arguments)
+        return batch.add(task, scope)
     except Refused as error:
         raise Refused(f"{where}: {error}") from None
 
@@ -148,9 +144,10 @@ class TaskFile:
         self._is_resumed = self.journal_path is not None and self.journal_path.exists()
         self._digest = hashlib.sha256(content + (default_handler or "").encode()).hexdigest()
         self._tasks: list[tuple[int, NewTask]] = []  # each task with its line number
+        batch = ScopedBatch()
         for number, record in records:
             where = f"{name} {self.unit} {number}"
-            task = _parse(where, record, default_handler)
+            task = _parse(where, record, default_handler, batch)
             if not self._is_resumed:  # a partly submitted file cannot be corrected, so the nodes refuse such a line
                 _check_options(where, task)
             self._tasks.append((number, task))

@@ -17,7 +17,7 @@ from quorate.cluster.values.timing import read_moment
 from quorate.executor.encoding.plain_values import DEPTH_MAX
 
 # The names of the options that take text, and of those that take a duration
-TEXTS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, str))
+TEXTS = (*(one.name for one in TASK_OPTIONS if isinstance(one.default, str)), "unique_scope")
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))
 FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost")
 TOO_DEEP = f"nested deeper than {DEPTH_MAX} levels; flatten it"

@@ -17,6 +17,7 @@ from difflib import get_close_matches
 from itertools import islice
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
+from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
@@ -40,6 +41,7 @@ class SharedOptions(TypedDict, total=False):
     kind: str
     priority: str
     guarantee: str
+    unique_scope: str
     delay_s: float
     at: datetime | None
     when_due: str
@@ -97,14 +99,20 @@ def new_task(
 
 
 def new_tasks(
-    handler: HandlerOrName, arguments: Iterable[Arguments], **options: Unpack[SharedOptions]
+    handler: HandlerOrName,
+    arguments: Iterable[Arguments],
+    *,
+    unique_for_s: float = UNIQUE_FOR_S,
+    **options: Unpack[SharedOptions],
 ) -> Sequence[NewTask]:
     """Build one task per element of `arguments`.
 
     Raises `Refused` if several tasks would share a `unique` or `key` option, because only the first would run.
     """
-    remaining = iter(arguments)
-    tasks: Sequence[NewTask] = [new_task(handler, first, **options) for first in islice(remaining, 1)]
+    remaining, scope = iter(arguments), options.pop("unique_scope", "")
+    tasks: Sequence[NewTask] = [
+        new_task(handler, first, unique_for_s=unique_for_s, **options) for first in islice(remaining, 1)
+    ]
     if tasks:
         name = tasks[0].handler
         encoded = [tasks[0].arguments, *(_encode(name, *_split(name, one)) for one in remaining)]
@@ -115,6 +123,9 @@ def new_tasks(
             f"submit_many cannot give the same {option} to {len(tasks)} tasks, because only the first would run; "
             "build each task with new_task and pass them to submit_tasks"
         )
+    if scope != "":
+        batch = ScopedBatch()
+        return [batch.add(task, scope) for task in tasks]
     return tasks
 
 
@@ -150,13 +161,14 @@ def call_task(
     *,
     at: datetime | None = None,
     key: int = 0,
+    unique_scope: str = "",
     unsure: tuple[str, ...] = (),
     **fields: Any,
 ) -> NewTask:
     """Build the task that calls `handler(*args, **kwargs)`.
 
-    `at`, `key` and `fields` are the task options. `unsure` names the entries of `kwargs` that look like misspelled
-    options. The node, which knows the handler's signature, refuses the task unless the handler has such parameters.
+    `at`, `key`, `unique_scope` and `fields` are the task options. `unsure` names the entries of `kwargs` that look like
+    misspelled options. The node refuses the task unless the handler has such parameters.
     """
     module = ""
     if not isinstance(handler, str):
@@ -180,7 +192,7 @@ def call_task(
     task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, module=module, **fields)
     if task.guarantee:
         parse_guarantee(task.guarantee)  # called only to validate it
-    return task
+    return task if unique_scope == "" else ScopedBatch().add(task, unique_scope)
 
 
 def _split(name: str, arguments: Arguments) -> tuple[tuple[Any, ...], dict[str, Any]]:

@@ -12,7 +12,7 @@ from typing import Any
 
 from quorate.cluster.client.submitting.json_tasks import SECONDS, TEXTS
 from quorate.cluster.values.definition import help_of
-from quorate.cluster.values.task import TASK_OPTIONS, CancelState, NewTask, TaskState
+from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP, CancelState, NewTask, TaskState
 from quorate.cluster.web.api.requests import WAIT_MAX_S
 from quorate.cluster.web.api.responses import ERRORS, FAILURES
 
@@ -97,6 +97,7 @@ def _schemas() -> Json:
             "array object", "Positional arguments as an array, or keyword arguments as an object.", items={}
         ),
         **{option.name: _option(option) for option in TASK_OPTIONS if option.name in (*TEXTS, *SECONDS)},
+        "unique_scope": _value("string", UNIQUE_SCOPE_HELP, default=""),
         "at": _value("string", help_of(NewTask, "at_ms"), format="date-time"),
         "cost": _value("integer", help_of(NewTask, "cost"), minimum=1, default=1),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},

@@ -22,6 +22,10 @@ def submitted_task(body: bytes, idempotency_keys: Sequence[str] = (), traceparen
     record = parse_json(body, "the request body")
     key = _key(record.pop("key")) if isinstance(record, dict) and "key" in record else 0
     task = task_from_json(record, "the request body")
+    if idempotency_keys and record.get("unique_scope"):
+        raise Refused(
+            "unique_scope derives the idempotency key, so it cannot be combined with Idempotency-Key: use one"
+        )
     return replace(task, key=key, unique=_unique(task.unique, idempotency_keys), trace=valid_trace(traceparent))
 
 

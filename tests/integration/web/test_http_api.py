@@ -159,6 +159,9 @@ def test_a_repeated_submit_is_one_task(api: Api, node: WebNode) -> None:
     status, first = submit()
     assert (status, submit()) == (201, (200, {"key": first["key"], "is_new": False}))
     assert str(node.client.submit("add", 2, 3, unique="order-7").key) == first["key"]
+    scoped = node.client.options(unique_scope="report-7").submit("add", 2, 3)
+    answer = api.call("POST", "/tasks", json=ADD | {"unique_scope": "report-7"})
+    assert answer == (200, {"key": str(scoped.key), "is_new": False})
     (reserved,) = map(str, node.client.reserve(1))
     assert api.submit(ADD | {"key": reserved}) == reserved
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tests.simulation.checkers.raft import Violation
 
@@ -149,3 +149,27 @@ class BlocksOnce:
             if first < end:
                 raise Violation(self.name, f"the block from key {first} overlaps the one that ends at {end}")
             end = self._taken[first]
+
+
+class Part(NamedTuple):
+    """A subtask. `earlier` counts the parent's earlier calls with the same argument."""
+
+    parent: int
+    argument: int
+    earlier: int
+
+
+class SameParts:
+    """I18: every attempt of a fan-out gets the same keys, one for each part."""
+
+    name = "I18"
+
+    def __init__(self) -> None:
+        self._keys: dict[Part, int] = {}
+        self._parts: dict[int, Part] = {}
+
+    def submitted(self, part: Part, key: int) -> None:
+        if (first := self._keys.setdefault(part, key)) != key:
+            raise Violation(self.name, f"{part} has the key {first}, and a later attempt got {key}")
+        if (other := self._parts.setdefault(key, part)) != part:
+            raise Violation(self.name, f"{part} and {other} share the key {key}")

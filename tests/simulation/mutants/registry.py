@@ -1,8 +1,10 @@
 """The mutants of the simulation. Each disables one fix, and the checkers must detect that (`--mutant NAME`).
 
 The names are the IDs in docs/develop/consensus.md, "Defects in pysyncobj and their fixes"; a trailing letter marks a
-variant. A mutant monkeypatches in pysyncobj's behavior or a naive one. Fixes that involve sockets, real files or
-pickles cannot be simulated and have their own tests.
+variant. Those that start with I name the invariant that they break.
+
+A mutant monkeypatches in pysyncobj's behavior or a naive one. Fixes that involve sockets, real files or pickles
+cannot be simulated and have their own tests.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.simulation.mutants import calls, disk, raft
+from tests.simulation.mutants import calls, disk, fan_out, raft
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +68,8 @@ MUTANTS = {
     "C6": Mutant("a call is proposed after its deadline", calls.deadlines_are_seen_after_proposing),
     "D2": Mutant("a command that is refused raises", calls.a_refusal_raises),
     "D6": Mutant("a command is proposed that a member does not know", calls.new_commands_are_proposed_at_once),
+    "I18": Mutant("a binding ends when its task finishes", fan_out.bindings_end_with_their_task),
+    "I18b": Mutant("equal calls of a fan-out are not numbered", fan_out.equal_calls_are_not_numbered),
     "E1": Mutant("one entry back a round, once for each message", raft.one_entry_back_a_round),
     "A6": Mutant(
         "chunks of a snapshot are not numbered nor is it checked before it has its name", disk.chunks_are_not_numbered

@@ -19,6 +19,7 @@ from quorate.consensus.operations import ClaimAnswer, Operation
 from quorate.consensus.replica.group_commit import Call
 from tests.simulation.checkers.calls import CallOutcome, CallRecord
 from tests.simulation.machines.tally import NOTE
+from tests.simulation.runs.fan_out import FanOut
 
 if TYPE_CHECKING:
     from tests.simulation.machines.node import SimNode
@@ -43,6 +44,7 @@ CALL_WEIGHTS = {  # relative frequencies
     "barrier": 8,
     "bind": 3,
     "unbind": 1,
+    "fan out": 8,
     "cancel": 2,
     "doubt": 2,
     "resolve": 1,
@@ -72,6 +74,7 @@ class Workload:
         self._runs: list[Run] = []
         self._failed: list[Run] = []
         self._values = 0
+        self._fan_out = FanOut(cluster.timeline)
 
     def start(self) -> None:
         for number in range(self._cluster.plan.clients):
@@ -241,6 +244,8 @@ class Workload:
             case "bind":
                 self._values += rng.random() < 0.5
                 return Request(what, operations.bind(f"order:{self._values}", rng.choice(self._keys), 1 << 50))
+            case "fan out" if (step := self._fan_out.next_call(rng)) is not None:
+                return Request(what, step.operation, on_commit=step.on_commit)
             case "unbind":
                 return Request(what, operations.unbind(f"order:{rng.randint(0, self._values)}"))
             case "cancel":
@@ -267,6 +272,7 @@ class Workload:
 
     def _reserved(self, block: range) -> None:
         self._keys += block[:10]
+        self._fan_out.unused_keys += block[10:64]
         del self._keys[:-KEYS_KEPT]
 
     def _claimed(self, keys: list[int], answers: list[ClaimAnswer]) -> None:

@@ -120,6 +120,20 @@ def test_batched_remote_and_retried_tasks_must_take_effect_once(task_type, effec
     assert [name for name, found in check_invariants(history).items() if found] == violated
 
 
+@pytest.mark.parametrize(
+    ("part_keys", "message"),
+    [
+        ([61, 62, 63, 64, 65, 65], ""),
+        ([61, 62, 63, 64, 65, 66], "the task of submit 60 created 6 subtasks instead of 5"),
+        ([61, 62, 63, 64, 64], "task 60 finished after only 4 of its 5 subtasks"),
+    ],
+)
+def test_a_parent_must_have_each_of_its_parts_once(part_keys: list[int], message: str) -> None:
+    effects = [effect(60, TaskType.FAN_OUT, 11.0), *(effect(key, TaskType.PART, number=60) for key in part_keys)]
+    violations = check_invariants(replace(GOOD, effects=effects))["a repeated fan-out has the same parts"]
+    assert "".join(violation.message for violation in violations) == message
+
+
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
     [lost] = check_invariants(replace(GOOD, user_effect_counts={8: 1}))[USER_HANDLER_INVARIANT]
     assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.message

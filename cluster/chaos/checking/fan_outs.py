@@ -1,0 +1,33 @@
+"""Checks that a parent task has the same subtasks (*parts*), however often it is started."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from quorate.cluster.chaos.checking.checkers import Violation
+from quorate.cluster.chaos.checking.history import History, TaskType
+
+PARTS = (0, 1, 2, 2, 3)  # the argument of each part; equal calls must remain separate tasks
+
+
+def find_wrong_parts(history: History) -> list[Violation]:
+    """Find parents with too many parts, and parents that finished before all their parts had taken effect.
+
+    Parts are at-least-once, so this counts their keys and not their runs.
+    """
+    parts: dict[int, set[int]] = defaultdict(set)  # by the number of the parent's submit
+    violations: list[Violation] = []
+    for effect in sorted(history.effects, key=lambda effect: effect.at_s):
+        if effect.task_type is TaskType.PART:
+            parts[effect.number].add(effect.key)
+        elif effect.task_type is TaskType.FAN_OUT and (count := len(parts[effect.number])) < len(PARTS):
+            message = f"task {effect.key} finished after only {count} of its {len(PARTS)} subtasks"
+            violations.append(Violation(message=message, keys=(effect.key,)))
+    return violations + [
+        Violation(
+            message=f"the task of submit {number} created {len(keys)} subtasks instead of {len(PARTS)}",
+            keys=tuple(sorted(keys)),
+        )
+        for number, keys in parts.items()
+        if len(keys) > len(PARTS)
+    ]

@@ -1,0 +1,38 @@
+"""The handlers of a chaos run's fan-out: a parent that submits its parts in every attempt, and waits for them."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import cache
+
+from quorate.cluster.chaos.checking.fan_outs import PARTS
+from quorate.cluster.chaos.checking.history import TaskType
+from quorate.cluster.chaos.load.effects import RETRY, write_effect
+from quorate.cluster.client.client import Client
+from quorate.executor import Context, handler
+
+TIMEOUT_S = 5.0  # after this, the parent fails and is retried, perhaps on a node that is not cut off
+
+
+@cache
+def _client() -> Client:
+    return Client(timeout_s=TIMEOUT_S)
+
+
+@handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
+def chaos_fan_out(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
+    """Submit the parts, wait for them, and record an effect. A failing first attempt submits only some parts."""
+    calls = [(effects, number, work_s, part) for part in PARTS]
+    submitter = _client().options(unique_scope=f"chaos:{context.key}")
+    if is_failing and context.attempt == 1:
+        submitter.submit_many(chaos_part, calls[:3])
+        raise ConnectionError("the first attempt fails on purpose")
+    submitter.submit_many(chaos_part, calls).wait(TIMEOUT_S)
+    write_effect(effects, TaskType.FAN_OUT.value, number, context)
+
+
+@handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
+async def chaos_part(effects: str, number: int, work_s: float, part: int, context: Context) -> None:
+    """Record an effect under the parent's number. Part 0 ends immediately, so a later attempt finds it finished."""
+    await asyncio.sleep(work_s if part else 0.0)
+    write_effect(effects, TaskType.PART.value, number, context)

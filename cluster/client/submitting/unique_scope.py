@@ -1,0 +1,62 @@
+"""Derives idempotency keys from the option `unique_scope`, so that repeating a fan-out creates no new tasks.
+
+The option never reaches a node. Each task gets a `unique` value that hashes the scope, the handler and the arguments,
+and the cluster deduplicates it like any other. Equal calls in one batch are numbered, so that each remains a task.
+
+A parent's attempts may run on different releases, so the derivation must never change.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from hashlib import blake2b
+
+import msgpack
+
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, NewTask
+from quorate.executor.encoding.time_zones import split_zones
+
+DIGEST_BYTES = 16  # a collision would drop a task
+
+
+class ScopedBatch:
+    """The tasks that are submitted together: one `submit`, one `submit_many` or one task file."""
+
+    def __init__(self) -> None:
+        self._occurrences: Counter[str] = Counter()
+
+    def add(self, task: NewTask, scope: object) -> NewTask:
+        """Return the task with its idempotency key in `scope`, or unchanged if the scope is "". Raises `Refused`."""
+        if not isinstance(scope, str):
+            raise Refused(f"unique_scope={scope!r:.50}: expected text")
+        if not scope:
+            return task
+        if task.unique:
+            raise Refused("unique_scope derives the idempotency key, so it cannot be combined with unique: use one")
+        if task.debounce_key:
+            raise Refused(
+                "unique_scope cannot be combined with debounce_key: the first submit wins in a scope, and the last one "
+                "in debouncing, so use one of them"
+            )
+        if task.unique_for_s == UNIQUE_FOR_MIN_S:
+            raise Refused(
+                "unique_scope cannot be combined with unique_for_s=0, because finished tasks would run again: use a "
+                "window that lasts until the last repetition"
+            )
+        digest = _digest(scope, task)
+        self._occurrences[digest] += 1
+        return replace(task, unique=f"scope:{digest}:{self._occurrences[digest]}")
+
+
+def _digest(scope: str, task: NewTask) -> str:
+    data, zones = split_zones(task.arguments)
+    arguments = msgpack.unpackb(data, strict_map_key=False, object_pairs_hook=_sorted_map)
+    call = scope.encode(errors="surrogatepass"), task.handler, arguments, zones
+    return blake2b(msgpack.packb(call), digest_size=DIGEST_BYTES).hexdigest()
+
+
+def _sorted_map(pairs: list[tuple[int | str, object]]) -> dict[int | str, object]:
+    """Sort a map by key. A dict that was built from a set has a different order in each process."""
+    return dict(sorted(pairs, key=lambda pair: (isinstance(pair[0], str), pair[0])))
