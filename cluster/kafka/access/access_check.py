@@ -22,6 +22,7 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr-defined]
 
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
+from quorate.cluster.kafka.access.property_errors import advice_on_quotes, explain_invalid
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics
@@ -116,11 +117,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
     try:
         admin = AdminClient(access.client({"log_level": 0, "error_cb": refusals}))
     except KafkaException as error:
-        why = access.without_secrets(error.args[0].str())
-        raise SettingsError(
-            f"invalid Kafka client properties: {why}; check --kafka-config, the [kafka] table of the configuration file "
-            "and QUORATE_KAFKA_<PROPERTY>"
-        ) from None
+        raise SettingsError(explain_invalid(access, error)) from None
     deadline, round_s = time.monotonic() + timeout_s, ROUND_S
     is_last_chance = False
     while True:
@@ -131,7 +128,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
         if refusals.last is None:
             round_s = min(2 * round_s, ROUND_MAX_S)
         elif is_last_chance:
-            raise SettingsError(refusals.last)
+            raise SettingsError(refusals.last + advice_on_quotes(access))
         else:  # the first refusal: try one more short round
             is_last_chance, round_s = True, ROUND_S
         if time.monotonic() >= deadline:

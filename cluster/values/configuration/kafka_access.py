@@ -13,6 +13,12 @@ from typing import Any, Self
 # Properties whose names end like this hold secrets.
 SECRET_ENDS = (".password", ".secret", ".passphrase", ".pem", ".config")
 SECURITY_PREFIXES = ("security.", "sasl.", "ssl.")
+REMOVE_QUOTES = "remove the quotes, which count as part of the value"
+
+
+def is_quoted(value: str) -> bool:
+    """Return whether a value is enclosed in quotes. That is usually a mistake, but a password may really have them."""
+    return len(value) > 1 and value[0] == value[-1] and value[0] in "\"'"
 
 
 @dataclass(frozen=True, slots=True, repr=False)

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, KafkaAccess, is_quoted
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor.text.text_files import UnreadableFile, read_text_file
 
@@ -31,7 +31,18 @@ IGNORED = (  # common in generated files, but only of use to Java clients or to 
     "value.deserializer",
     "sasl.login.callback.handler.class",
     "session.timeout.ms",
+    "buffer.memory",
+    "default.api.timeout.ms",
+    "exclude.internal.topics",
+    "fetch.max.wait.ms",
+    "max.block.ms",
+    "metadata.max.idle.ms",
+    "metric.reporters",
+    "receive.buffer.bytes",
+    "send.buffer.bytes",
 )
+# Also ignored: the settings of Schema Registry clients, and the Java client's metrics.
+IGNORED_PREFIXES = ("schema.registry.", "basic.auth.", "bearer.auth.", "metrics.")
 # The `name=value` options in `sasl.jaas.config`, and the librdkafka properties that they become.
 JAAS_OPTION = re.compile(r"""(\w+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;]+)""")
 JAAS_PROPERTIES = {
@@ -92,6 +103,8 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
         raise SettingsError(f"Quorate sets these Kafka properties itself, so remove them: {'; '.join(refused)}")
     found = dict(_with_files_read(merged))
     bootstrap_servers = found.pop("bootstrap.servers", "")
+    if not addresses and is_quoted(bootstrap_servers):
+        raise SettingsError(f"bootstrap.servers is not a list of addresses: {REMOVE_QUOTES}")
     addresses = ",".join(part.strip() for part in (addresses or bootstrap_servers).split(",") if part.strip())
     if not addresses:
         raise SettingsError(
@@ -205,7 +218,13 @@ def _checked_name(name: str, where: str) -> str:
 
 def _translated(properties: Mapping[str, str]) -> dict[str, str]:
     """Translate properties to librdkafka's names. Raises `SettingsError`."""
-    found = {ALIASES.get(name, name): value for name, value in properties.items() if name not in IGNORED}
+    found = {
+        ALIASES.get(name, name): value
+        for name, value in properties.items()
+        if name not in IGNORED and not name.startswith(IGNORED_PREFIXES)
+    }
+    if "sasl.mechanisms" in found:  # librdkafka accepts lower case for its other choices, but not for this one
+        found["sasl.mechanisms"] = found["sasl.mechanisms"].upper()
     if found.get("ssl.endpoint.identification.algorithm") == "":
         found["ssl.endpoint.identification.algorithm"] = "none"  # Java disables it with an empty value
     login = found.pop("sasl.jaas.config", None)
@@ -234,7 +253,8 @@ def _with_files_read(properties: Mapping[str, str]) -> Iterator[tuple[str, str]]
         try:
             text = read_text_file(Path(value)).rstrip("\r\n").replace("\r\n", "\n")
         except UnreadableFile as error:
-            raise SettingsError(f"the file named by {name} {error}") from None
+            advice = f"; {REMOVE_QUOTES}" if is_quoted(value) else ""
+            raise SettingsError(f"the file named by {name} {error}{advice}") from None
         if not text:
             raise SettingsError(f"the file named by {name} is empty")
         yield base_name, text

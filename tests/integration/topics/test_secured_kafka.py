@@ -132,6 +132,10 @@ REFUSALS: dict[str, tuple[Callable[[SecuredKafka], dict[str, str]], str]] = {
         lambda secured: secured.plain(password="wrong-one"),
         f"refused to authenticate the user '{USER}': Authentication failed.*; check sasl.username and sasl.password",
     ),
+    "quoted password": (
+        lambda secured: secured.plain(password='"wrong-one"'),
+        "refused to authenticate.*; for sasl.password, remove the quotes",
+    ),
     "mechanism": (lambda secured: secured.scram() | {"sasl.mechanism": "PLAIN"}, "check sasl.mechanism"),
     "authority": (lambda secured: without(secured.scram(), "ssl.ca"), "is not trusted: check that ssl.ca.location"),
     "client certificate": (

@@ -9,6 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
+from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.configuration.kafka_properties import (
     REFUSED,
@@ -179,3 +180,34 @@ def test_a_property_that_quorate_sets_is_also_refused_from_a_file(tmp_path: Path
     (tmp_path / "value").write_text("true")
     with pytest.raises(SettingsError, match=r"remove them: enable\.auto\.commit"):
         kafka_access("h:1", None, {"enable.auto.commit.file": str(tmp_path / "value")})
+
+
+def test_java_tuning_and_schema_registry_settings_are_ignored(tmp_path: Path) -> None:
+    java = "buffer.memory=33554432\nmax.block.ms=9\nmetrics.num.samples=2\nsasl.mechanism=plain\n"
+    registry = f"schema.registry.url=x\nbasic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=a:{SECRET}\n"
+    assert kafka_access("h:1", given(tmp_path, java + registry), {}).properties == (("sasl.mechanisms", "PLAIN"),)
+
+
+QUOTES = "remove the quotes, which count as part of the value"
+
+
+@pytest.mark.parametrize(
+    ("lines", "said"),
+    [
+        (
+            'ssl.protocol=TLS\nlinger.ms="5"\ninterceptor.classes=x\nbatch.size=many\nclient.id=ok',
+            ': batch.size (Invalid value for configuration property "batch.size"); '
+            f"linger.ms ({QUOTES}); unknown to librdkafka: interceptor.classes, ssl.protocol (correct the spelling, or "
+            "remove settings that only the Java client has); check",
+        ),
+        ('security.protocol=SSL\nssl.ca.location="ca.pem"', f"; for ssl.ca.location, {QUOTES}; check"),
+        (f'sasl.password.file="{SECRET}"', f"No such file or directory; {QUOTES}"),
+        ('bootstrap.servers="127.0.0.1:1"', f"bootstrap.servers is not a list of addresses: {QUOTES}"),
+        ("sasl.password=\nhunter2", "unknown to librdkafka: a line without a value"),
+    ],
+)
+def test_one_error_names_every_invalid_property_as_it_was_written(tmp_path: Path, lines: str, said: str) -> None:
+    with pytest.raises(SettingsError) as refused:
+        connect(kafka_access("", given(tmp_path, f"bootstrap.servers=127.0.0.1:1\n{lines}"), {}), 0)
+    assert said in str(refused.value)
+    assert "hunter2" not in str(refused.value)
