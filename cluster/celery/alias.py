@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import sys
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, ModuleType
 
 from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.values.errors import Refused
@@ -54,6 +54,10 @@ class _Loader:
     def exec_module(self, module: ModuleType) -> None:
         del sys.modules[CELERY]  # the empty module that Python created
         install_alias()
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code that `python -m celery` runs."""
+        return compile("from quorate.celery.__main__ import main; main()", name, "exec")
 
 
 def find_spec() -> ModuleSpec:

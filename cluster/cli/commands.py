@@ -60,15 +60,24 @@ def _load(name: str, package: str, panel: str) -> Any:
         single.command(name)(found)
         command = get_command(single)
     command.rich_help_panel = panel
-    _unwrap_help(command)
+    _tidy_help(command)
     return command
 
 
-def _unwrap_help(command: Any) -> None:
+def _tidy_help(command: Any) -> None:
     """Join the lines of each paragraph, so that the help is wrapped to the terminal and not to the source file."""
     command.help = "\n\n".join(" ".join(paragraph.split()) for paragraph in (command.help or "").split("\n\n"))
+    _hide_flag_types(command.get_params(typer.Context(command)))
     for child in getattr(command, "commands", {}).values():
-        _unwrap_help(child)
+        _tidy_help(child)
+
+
+def _hide_flag_types(parameters: list[Any]) -> list[Any]:
+    """Keep recent versions of Typer from showing `<bool>` after a flag, as if it took a value."""
+    for parameter in parameters:
+        if getattr(parameter, "is_flag", False):
+            parameter.metavar = ""
+    return parameters
 
 
 class CommandGroup(TyperGroup):
@@ -77,3 +86,6 @@ class CommandGroup(TyperGroup):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self.commands = Commands()  # type: ignore[assignment]  # nothing is added to it
+
+    def get_params(self, ctx: Any) -> list[Any]:
+        return _hide_flag_types(super().get_params(ctx))

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from datetime import UTC, datetime, tzinfo
 from functools import cached_property
 from types import ModuleType, SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 
 from quorate.cluster.celery import app, canvas, control, current, exceptions, results, shared, states, task
 from quorate.cluster.celery.beat import schedules
@@ -28,9 +28,19 @@ def maybe_make_aware(moment: datetime, tz: tzinfo | None = None) -> datetime:
     return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC).astimezone(tz or UTC)
 
 
+def refuse_command() -> NoReturn:
+    """Replace the entry point of the `celery` command, which cannot work with the alias."""
+    sys.exit(
+        "the celery command is not available, because `import celery` resolves to Quorate (QUORATE_CELERY_ALIAS=1): "
+        "use `quorate node` for `celery worker`, and `quorate status`, `quorate nodes` or `quorate tasks` for "
+        "`celery inspect`; see docs/use/celery.md"
+    )
+
+
 # Maps the name of each Celery submodule to `(our module, names to add to it)`. If our module is None, an empty module
 # is created. Parents come before their children.
 SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
+    "__main__": (None, {"main": refuse_command}),
     "app": (app, {"shared_task": shared.shared_task}),
     "app.base": (app, {}),
     "app.control": (control, {}),

@@ -14,12 +14,13 @@ from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, rep
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.cluster_file import is_running, read_state
+from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import has_kafka
-from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.local.source_watch import SourceWatch
 from quorate.cluster.node.monitoring.health import ledger_loss
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
-from quorate.cluster.values.errors import QuorateError
+from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.executor import Guarantee
 
 KAFKA_TIMEOUT_S = 8.0
@@ -110,8 +111,9 @@ def up(
         for warning in cluster.without_effect(explicit):
             echo(warning, err=True)
         was_running = _is_running(directory)
-        download_note = "" if kafka or has_kafka() else " (downloading Kafka first)"
-        echo(f"starting the cluster in {directory}{download_note} ...", err=True)
+        if not was_running or not all(map(is_running, read_state(directory)["nodes"])):
+            download_note = "" if kafka or has_kafka() else " (downloading Kafka first)"
+            echo(f"starting the cluster in {directory}{download_note} ...", err=True)
         try:
             description = cluster.up()
         except KeyboardInterrupt:
@@ -119,6 +121,12 @@ def up(
                 f"interrupted; processes that had started are still running: stop them with `quorate down --dir {directory}`",
                 EXIT_FAILED,
             ) from None
+        except (LocalClusterError, Unavailable) as error:
+            if was_running or not (left := _running_parts(directory)):
+                raise
+            cluster.leave()
+            advice = f"still running: {', '.join(left)}; run `quorate up` again, or `quorate down --dir {directory}`"
+            raise type(error)(f"{str(error).splitlines()[0]}; {advice}") from None
         cluster.leave()  # the processes keep running after this command exits
         with Client(",".join(node["api"] for node in description["nodes"])) as client:
             for line in ledger_loss(client.nodes()):  # warns if the state that Raft replicates was recently lost
@@ -172,3 +180,10 @@ def _reload(client: Client) -> None:
 
 def _is_running(directory: Path) -> bool:
     return (directory / "cluster.json").exists() and any(map(is_running, read_state(directory)["nodes"]))
+
+
+def _running_parts(directory: Path) -> list[str]:
+    """Return the names of the cluster's running processes: "kafka" for its own broker, and the nodes."""
+    nodes = read_state(directory)["nodes"] if (directory / "cluster.json").exists() else []
+    broker = [] if DevBroker.attach(directory / "broker") is None else ["kafka"]
+    return [*broker, *(node["name"] for node in nodes if is_running(node))]

@@ -59,3 +59,12 @@ quorate.celery.install_alias()
     text = output(tmp_path, source, QUORATE_CELERY_ALIAS="0")
     assert "CeleryDifference: some tasks are declared with the real celery.shared_task" in text
     assert "Refused: the alias cannot be installed, because the real Celery is already imported" in text
+
+
+@pytest.mark.parametrize(
+    "command", ["from celery.__main__ import main; main()", "import runpy; runpy.run_module('celery')"]
+)
+def test_the_celery_command_points_to_the_quorate_command(tmp_path: Path, command: str) -> None:
+    text = output(tmp_path, command, QUORATE_CELERY_ALIAS="1")
+    assert text.startswith("the celery command is not available, because `import celery` resolves to Quorate")
+    assert "`quorate node`" in text

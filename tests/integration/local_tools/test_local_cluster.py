@@ -69,6 +69,17 @@ def test_an_interrupted_up_explains_how_to_stop_the_remaining_nodes(
     assert ended == {"ended": ["node1"]}
 
 
+def test_a_failed_up_names_the_processes_that_it_leaves_running(tmp_path: Path, kafka_parts: None) -> None:
+    (tmp_path / "shop.py").write_text("import not_installed")
+    try:
+        said = quorate(tmp_path, "up", "--dir", "here", "--nodes", "1", "--handlers", "shop", code=EXIT_FAILED)
+    finally:
+        ended = quorate(tmp_path, "down", "--dir", "here")
+    assert "not_installed" in said
+    assert said.endswith("; still running: kafka; run `quorate up` again, or `quorate down --dir here`\n")
+    assert ended == {"ended": ["kafka"]}
+
+
 def test_a_local_cluster_from_up_to_down(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
     (tmp_path / "sums.py").write_text(HANDLERS)
     folder = str(tmp_path / "cluster")

@@ -151,3 +151,10 @@ def test_the_help_says_what_quorate_is_and_describes_every_command_and_parameter
     for command in commands_below(root):
         assert command.help.endswith("."), command.name
         assert [one.name for one in command.params if not one.help] == [], command.name
+
+
+@pytest.mark.parametrize("command", [(), ("up",), ("dead",), ("dead", "list")])
+def test_the_help_shows_no_value_after_a_flag(command: tuple[str, ...]) -> None:
+    shown = CliRunner().invoke(app, [*command, "--help"]).stdout
+    assert "--help Show this message" in " ".join(shown.split())
+    assert "bool" not in shown.lower()
