@@ -3,7 +3,7 @@
 ```python
 from quorate.cluster import Client
 
-with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
+with Client("10.0.0.1:7001,10.0.0.2:7001") as client:
     print(client.submit("add", 2, 3).result())
 ```
 

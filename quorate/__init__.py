@@ -7,7 +7,7 @@ from quorate import Client, handler
 def add(a: int, b: int) -> int:
     return a + b
 
-with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
+with Client("10.0.0.1:7001,10.0.0.2:7001") as client:
     print(client.submit("add", 2, 3).result())
 ```
 

@@ -1,6 +1,6 @@
 """Defines `Celery`, an application with its settings, tasks and schedules.
 
-    app = Celery("shop", broker="quorate://10.0.0.1:7101,10.0.0.2:7101")
+    app = Celery("shop", broker="quorate://10.0.0.1:7001,10.0.0.2:7001")
 
     @app.task
     def add(a, b):
@@ -80,7 +80,7 @@ class Celery:
 
     Args:
         main: The application's name. `sync_schedules` requires one.
-        broker: API addresses of nodes, such as "quorate://10.0.0.1:7101,10.0.0.2:7101". Defaults to $QUORATE_API.
+        broker: API addresses of nodes, such as "quorate://10.0.0.1:7001,10.0.0.2:7001". Defaults to $QUORATE_API.
         backend: Ignored with a warning, because the cluster stores results.
         include: Modules that workers import at startup.
         task_cls: The base class of the tasks, or its name. You can also assign to `app.Task`.

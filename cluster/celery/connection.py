@@ -65,7 +65,7 @@ def addresses_of(broker: object) -> str:
         if separator and scheme != SCHEME:  # the message omits the rest, which may contain a password
             raise SettingsError(
                 f"the broker {scheme}://... is not supported; give the API addresses of Quorate nodes, such as "
-                f"{SCHEME}://10.0.0.1:7101, or omit the broker and set QUORATE_API"
+                f"{SCHEME}://10.0.0.1:7001, or omit the broker and set QUORATE_API"
             )
         addresses.append(rest.strip("/"))
     return ",".join(addresses)

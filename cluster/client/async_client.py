@@ -73,7 +73,7 @@ class AsyncClient:
     """The asyncio version of `Client`, with the same constructor arguments, methods and errors.
 
     ```python
-    async with AsyncClient("10.0.0.1:7101,10.0.0.2:7101") as client:
+    async with AsyncClient("10.0.0.1:7001,10.0.0.2:7001") as client:
         handle = await client.submit("send_mail", to="a@b.example")
         print(handle.key, await handle.result(timeout_s=60))
     ```

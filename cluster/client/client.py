@@ -55,7 +55,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
     """A blocking, thread-safe client that submits tasks, fetches results and administers a cluster.
 
     ```python
-    with Client("10.0.0.1:7101,10.0.0.2:7101") as client:
+    with Client("10.0.0.1:7001,10.0.0.2:7001") as client:
         print(client.submit("add", 2, 3).result())
     ```
 

@@ -1,7 +1,7 @@
 """A FastAPI service that submits its slow work as tasks, using one client for the lifetime of the application.
 
 Start the nodes with `--handlers examples.web.fastapi_orders`, and then run
-`QUORATE_API=10.0.0.1:7101 uvicorn examples.web.fastapi_orders:app`.
+`QUORATE_API=10.0.0.1:7001 uvicorn examples.web.fastapi_orders:app`.
 """
 
 from collections.abc import AsyncIterator

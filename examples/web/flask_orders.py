@@ -3,7 +3,7 @@
 The client is created and used before gunicorn forks. Each forked worker then reserves its own task IDs and opens its
 own connections.
 
-Run it with `QUORATE_API=10.0.0.1:7101 gunicorn --preload --workers 4 examples.web.flask_orders:app`.
+Run it with `QUORATE_API=10.0.0.1:7001 gunicorn --preload --workers 4 examples.web.flask_orders:app`.
 """
 
 from flask import Flask

@@ -13,7 +13,7 @@ def parse_addresses(text: str) -> tuple[str, ...]:
     for address in addresses:
         host, _, port = address.rpartition(":")
         if not host or "/" in host or not _is_port(port):
-            raise SettingsError(f"{address!r} is not a valid API address: expected host:port, such as 10.0.0.1:7101")
+            raise SettingsError(f"{address!r} is not a valid API address: expected host:port, such as 10.0.0.1:7001")
     return addresses
 
 
