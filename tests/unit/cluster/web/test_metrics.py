@@ -57,6 +57,11 @@ def test_every_query_of_the_dashboard_selects_one_cluster() -> None:
     assert selectors == {'{job="$job", namespace=~"$namespace"}'}
 
 
+def test_the_dashboard_shows_the_queue_of_each_handler() -> None:
+    queue_metrics = ("waiting_tasks", "running_tasks", "oldest_waiting_seconds", "blocked")
+    assert {f"quorate_queue_{name}" for name in queue_metrics} <= set(named_in(MONITORING / "grafana.json"))
+
+
 def test_the_docs_name_each_metric() -> None:
     told = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in named_in(MANUAL)}
     there = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in scraped(lanes(left=1))}
