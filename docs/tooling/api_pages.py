@@ -39,7 +39,7 @@ PAGES = {
     "api-views.md": ("Cluster views and filters", ("quorate",)),
 }
 # Applications receive these objects and never create them, so their constructors are not shown.
-_WITHOUT_CONSTRUCTOR = {"AsyncTaskGroup", "AsyncTaskHandle", "Context", "TaskGroup", "TaskHandle"}
+_WITHOUT_CONSTRUCTOR = {"AsyncTaskGroup", "AsyncTaskHandle", "Context", "OutboxSubmitter", "TaskGroup", "TaskHandle"}
 _LIST_SECTIONS = {
     DocstringSectionKind.parameters: "Parameters",
     DocstringSectionKind.other_parameters: "Keyword parameters",
@@ -91,9 +91,9 @@ def _link(obj: Object, text: str) -> str:
 
 def _index() -> Iterator[str]:
     yield markdown.paragraph(
-        "Import each name from the module in its heading, which is `quorate` for most applications. Types with a longer "
-        f"path are arguments or results of that API. [Exceptions]({EXCEPTIONS}) and [task options](settings.md#task-options) "
-        "have their own pages."
+        "Import each name from the module in its heading, which is `quorate` for most applications. The types in "
+        f"`quorate.client` and `quorate.views` are arguments or results of that API. [Exceptions]({EXCEPTIONS}) and "
+        "[task options](settings.md#task-options) have their own pages."
     )
     for file, (title, _) in PAGES.items():
         yield f"## {title}"

@@ -12,8 +12,8 @@ from griffe import Attribute, Class, Expr, ExprCall, ExprName, Function, Module,
 ROOT = Path(__file__).parents[2]
 MODULES = ("quorate", "quorate.testing", "quorate.checks", "quorate.outbox")
 # These contribute their exceptions, and the types that appear in a documented signature.
-PACKAGES = ("quorate.cluster", "quorate.consensus", "quorate.executor", "quorate.cluster.values.views")
-# No package exports the types in these modules, but clients accept or return them.
+PACKAGES = ("quorate.client", "quorate.views", "quorate.cluster", "quorate.consensus", "quorate.executor")
+# Clients accept or return the types in these modules. A test fails until a new one has a short import path.
 CLIENT_TYPES = (
     "quorate.cluster.client.async_client",
     "quorate.cluster.client.client",
@@ -22,6 +22,7 @@ CLIENT_TYPES = (
     "quorate.cluster.outbox.outbox",
     "quorate.cluster.values.schedule",
     "quorate.cluster.values.task",
+    "quorate.cluster.values.views",
 )
 
 

@@ -3,8 +3,8 @@
 In Django, add `"quorate.outbox"` to `INSTALLED_APPS`. See docs/use/outbox.md.
 """
 
-from quorate.cluster.outbox.outbox import Outbox
+from quorate.cluster.outbox.outbox import Outbox, OutboxSubmitter
 from quorate.cluster.outbox.outbox_table import OutboxRow
 from quorate.cluster.outbox.relay import Relay
 
-__all__ = ["Outbox", "OutboxRow", "Relay"]
+__all__ = ["Outbox", "OutboxRow", "OutboxSubmitter", "Relay"]

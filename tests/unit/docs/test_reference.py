@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import fields
 from importlib import import_module
+from pkgutil import resolve_name
 
 import pytest
 from griffe import Class, Object
@@ -64,6 +65,17 @@ def test_every_exported_name_is_in_the_reference() -> None:
     }
     exported = {f"{path}.{name}" for path, module in modules.items() for name in module.__all__}
     assert exported - set(public_api().values()) == {"quorate.checks", "quorate.testing"}
+
+
+def test_no_import_path_depends_on_the_folders_of_the_cluster_package() -> None:
+    internal = [path for path in public_api().values() if path.startswith("quorate.cluster.")]
+    assert internal == [], "export these from quorate/views.py or quorate/client.py"
+
+
+def test_every_short_import_path_names_the_documented_object() -> None:
+    for one, path in public_api().items():
+        if path.startswith(("quorate.client.", "quorate.views.", "quorate.outbox.")):
+            assert resolve_name(path) is resolve_name(one.path)
 
 
 def test_no_word_of_a_docstring_is_lost(generated: dict[str, str]) -> None:
