@@ -129,6 +129,21 @@ MUTANTS: dict[str, Mutant] = {
     "Ordered tasks do not wait for their turn": Mutant(
         (Edit("cluster/node/dispatch/ordering.py", "if records is None or not queue.ordered:", "if True:"),)
     ),
+    "A debounced submit joins a task that has started": Mutant(
+        (
+            Edit(
+                "cluster/node/ordering/bursts.py",
+                "            self._end_joining(key, burst)\n            self._orders",
+                "            self._orders",
+            ),
+            Edit(
+                "cluster/node/ordering/bursts.py",
+                "opened_ms, joined_ms=now_ms))",
+                "opened_ms, now_ms, burst.is_closed))",
+            ),
+            Edit("cluster/node/ordering/bursts.py", "is_accepted = revision <= burst.stored", "is_accepted = True"),
+        )
+    ),
     "The retry of a dead task is checked only under its new key": Mutant(
         (Edit("cluster/node/lifecycle/steps.py", "(*task.record.retry_of, task.key), None", "(task.key,), None"),)
     ),

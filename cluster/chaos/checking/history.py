@@ -43,6 +43,7 @@ class TaskType(enum.Enum):
     # Exactly-once, with the default policy for poison tasks. Some fail permanently, and an operator retries them.
     RETRIED = "retried"
     ORDER_KEY = "sequenced"  # with one of a few order keys; tasks that share one run in submit order
+    DEBOUNCED = "debounced"  # with one of a few debounce keys, so that several submits share a task
     OUTBOX = "ordered"  # submitted through the outbox by an order; unrelated to order keys
     SCHEDULED = "scheduled"  # created by a schedule, one per firing
     USER_HANDLER = "yours"  # the user's own handler
@@ -64,6 +65,7 @@ class AcceptedSubmit:
     delay_s: float = 0.0
     unique: str = ""
     order_key: str = ""
+    debounce_key: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,7 +73,7 @@ class Effect:
     """The external effect of one run of a task.
 
     `number` is the submit's sequence number, or a scheduled task's fire time in milliseconds. `began_s` is set only for
-    tasks under the concurrency limit or with an order key.
+    tasks under the concurrency limit, or with an order key or a debounce key.
     """
 
     number: int

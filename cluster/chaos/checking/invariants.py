@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from quorate.cluster.chaos.checking import checkers, fan_outs
 from quorate.cluster.chaos.checking.checkers import Violation
+from quorate.cluster.chaos.checking.debouncing import find_wrong_debouncing
 from quorate.cluster.chaos.checking.history import History
 
 
@@ -69,6 +70,9 @@ INVARIANTS: dict[str, Invariant] = {
     ),
     "tasks with one order key run in order": Invariant(
         "Tasks with the same order key run one at a time, in submit order", checkers.find_out_of_order
+    ),
+    "a run follows each debounced submit": Invariant(
+        "Debounced tasks run one at a time, with the latest arguments", find_wrong_debouncing
     ),
     "a schedule fires once for each second": Invariant("A schedule runs once per firing", checkers.find_wrong_firings),
     "tasks in transactions run if these are committed": Invariant(

@@ -42,9 +42,10 @@ def recovery_times(history: History) -> list[float]:
 def prompt_first_effect_times(history: History) -> dict[int, float]:
     """Return the time of each task's first effect by key, for the tasks that should take effect promptly.
 
-    The others sleep before their effect, or wait for their subtasks or behind a rate limit.
+    The others sleep before their effect, wait for their subtasks or behind a rate limit, or are debounced.
     """
-    late_types = (TaskType.SLOW, TaskType.REMOTE, TaskType.RETRIED, TaskType.BACKLOGGED, TaskType.FAN_OUT)
+    late_types = {TaskType.SLOW, TaskType.REMOTE, TaskType.RETRIED, TaskType.BACKLOGGED}
+    late_types |= {TaskType.FAN_OUT, TaskType.DEBOUNCED}
     prompt_effects = (effect for effect in history.effects if effect.task_type not in late_types)
     return first_effect_times([*prompt_effects, *history.transfers])
 

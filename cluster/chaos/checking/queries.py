@@ -27,14 +27,14 @@ BROKER_DEATH_S = 2.0
 def keys_at_risk(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFault]) -> set[int]:
     """Return the keys that a broker failover may have lost.
 
-    Tasks with an idempotency key, or with an order key that makes them run in submit order, are safe, because they are
-    replicated before they are acknowledged.
+    Tasks with an idempotency key, an order key or a debounce key are safe, because they are replicated before they are
+    acknowledged.
     """
     failover_times = [fault.began_s for fault in faults if fault.may_lose]
     return {
         submit.key
         for submit in accepted
-        if submit.task_type not in (TaskType.UNIQUE, TaskType.ORDER_KEY)
+        if submit.task_type not in (TaskType.UNIQUE, TaskType.ORDER_KEY, TaskType.DEBOUNCED)
         and any(at_s - REPLICATION_S <= submit.accepted_s <= at_s + BROKER_DEATH_S for at_s in failover_times)
     }
 

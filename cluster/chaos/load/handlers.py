@@ -60,6 +60,13 @@ def chaos_long_step(effects: str, number: int, work_s: float, is_failing: bool, 
     chaos_step(effects, number, work_s, is_failing, context)
 
 
+@handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
+def chaos_debounced(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
+    chaos_limited(effects, TaskType.DEBOUNCED.value, number, work_s, context)
+    if is_failing and context.attempt == 1:
+        raise ConnectionError("the first attempt fails on purpose")
+
+
 def has_tick(effects: str, fire_time: datetime, context: Context) -> bool:
     """Return whether `chaos_tick` has recorded this firing. This is its check."""
     return has_line(effects, TaskType.SCHEDULED.value, _number_of(fire_time), 0.0, context)

@@ -123,9 +123,10 @@ class Submitter:
                     key=response.key,
                     requested_s=requested_s,
                     accepted_s=time.time(),
-                    delay_s=task.delay_s,
+                    delay_s=0.0 if task.debounce_key else task.delay_s,  # the maximum delay may shorten it
                     unique=task.unique,
                     order_key=task.order_key,
+                    debounce_key=task.debounce_key,
                 )
             if (task_type, response.code) in EXPECTED_REFUSALS:
                 return None

@@ -35,6 +35,7 @@ WEIGHTS = {
     TaskType.BACKLOGGED: 4,  # these arrive slightly faster than their rate limit lets them run
     TaskType.SPECIAL: 8,
     TaskType.ORDER_KEY: 8,
+    TaskType.DEBOUNCED: 8,
     TaskType.BATCHED: 15,
     TaskType.REMOTE: 3,
     TaskType.RETRIED: 4,
@@ -63,7 +64,11 @@ LIMITED_S = 0.1  # their duration
 ORDER_KEYS = 4  # the number of different order keys
 ORDERED_TASK_S = 0.05  # the duration of each task
 
-FAILING_SHARE = 0.1  # the fraction of ORDER_KEY and BATCHED tasks that fail their first attempt
+# DEBOUNCED tasks last long enough for further submits to arrive while they run.
+DEBOUNCE_KEYS, DEBOUNCED_TASK_S = 2, 0.4
+DEBOUNCE_DELAYS_S, DEBOUNCE_MAX_DELAY_S = (0.0, 0.5), 1.0
+
+FAILING_SHARE = 0.1  # the fraction of ORDER_KEY, DEBOUNCED and BATCHED tasks that fail their first attempt
 REMOTE_S, RETRIED_S = (0.1, 4.0), (0.1, 6.0)  # the ranges of the durations of these types
 
 # BACKLOGGED tasks wait behind a rate limit until the faults are over.
@@ -107,6 +112,14 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
             step = encode_arguments((str(effects), number, ORDERED_TASK_S, is_failing), {})
             name, order_key = rng.choice(("chaos_step", "chaos_long_step")), f"order-{rng.randrange(ORDER_KEYS)}"
             return task_type, NewTask(handler=name, arguments=step, order_key=order_key)
+        case TaskType.DEBOUNCED:
+            return task_type, NewTask(
+                handler="chaos_debounced",
+                arguments=encode_arguments((str(effects), number, DEBOUNCED_TASK_S, rng.random() < FAILING_SHARE), {}),
+                debounce_key=f"document-{rng.randrange(DEBOUNCE_KEYS)}",
+                delay_s=rng.choice(DEBOUNCE_DELAYS_S),
+                max_delay_s=DEBOUNCE_MAX_DELAY_S,
+            )
         case TaskType.BATCHED:
             batched = (str(effects), task_type.value, number, work_s)
             failing = {"is_failing": rng.random() < FAILING_SHARE}

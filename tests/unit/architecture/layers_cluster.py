@@ -85,6 +85,7 @@ CORES = (
     "cluster/chaos/checking/fan_outs.py",
     "cluster/chaos/checking/history.py",
     "cluster/chaos/checking/checkers.py",
+    "cluster/chaos/checking/debouncing.py",
     "cluster/chaos/checking/invariants.py",
     "cluster/chaos/checking/measurements.py",
     "cluster/chaos/checking/queries.py",

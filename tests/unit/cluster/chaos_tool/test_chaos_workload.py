@@ -27,7 +27,11 @@ def test_a_seed_gives_the_same_tasks_of_every_kind() -> None:
         task.handler in ("mail", "chaos_special", "chaos_remote") or hasattr(handlers, task.handler)
         for _, task in drawn
     )
-    assert all((task.delay_s > 0) == (task_type in (TaskType.DELAYED, TaskType.CANCELLED)) for task_type, task in drawn)
+    assert all(
+        (task.delay_s > 0) == (task_type in (TaskType.DELAYED, TaskType.CANCELLED))
+        for task_type, task in drawn
+        if not task.debounce_key
+    )
     values = [task.unique for task_type, task in drawn if task_type is TaskType.UNIQUE]
     assert 1 < len(set(values)) < len(values)
 
