@@ -23,7 +23,6 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from operator import attrgetter
 from typing import NamedTuple
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -31,11 +30,12 @@ from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.load.backlog_counts import ClusterBacklog, LaneBacklog
 from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.submitting.admission import Admission
-from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning, rebuilds_models
+from quorate.cluster.node.submitting.call_check import rebuilds_models
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store, why_ledger_failed
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import (
@@ -52,14 +52,13 @@ from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.delay_tiers import tier_s
 from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.topics import DUE, PRIORITIES, delay_topic, tasks_topic
+from quorate.cluster.values.log.topics import DUE, delay_topic, tasks_topic
 from quorate.cluster.values.refusals import (
     DEBOUNCING_NEEDS_UPGRADE,
     encode_new_task,
     order_digest,
     predecessor_refusal,
     refuse_key,
-    refuse_names,
     refuse_options,
     tenant_digest,
     unique_until_ms,
@@ -77,8 +76,6 @@ FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
 NOT_ACKNOWLEDGED = "Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
 OWNERSHIP_UNCONFIRMED = "a quorum has not yet confirmed that this cluster owns the Kafka topics"
-
-_handler_and_module = attrgetter("handler", "module")
 
 
 class _Route(NamedTuple):
@@ -135,7 +132,8 @@ class Submits:
         self._prefix, self._ledger = prefix, ledger
         self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
         self._blocks, self._debounced = KeyBlocks(ledger), debounced
-        self._may_issue_keys, self._absent_handlers = may_issue_keys, absent
+        self._may_issue_keys, self._known = may_issue_keys, KnownHandlers(handlers, directory, rules, absent)
+        self.resolve_rename = self._known.resolve_rename
         self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._writes_task_log = writes_task_log
@@ -166,7 +164,7 @@ class Submits:
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
         """Store tasks, and return a result for each. Raises `Unavailable` if keys are needed without a quorum."""
         deadline = time.monotonic() + timeout_s
-        tasks = self._renamed(tasks)
+        tasks = self._known.renamed(tasks)
         is_behind = self._is_replica_behind(tasks, timeout_s)
         if isinstance(tasks, SimilarTasks) and self._share_one_verdict(tasks):
             return self._submit_similar(tasks, deadline)
@@ -221,7 +219,7 @@ class Submits:
                 answers[index] = stored
         answered = [answer for answer in answers if answer is not None]
         self._count_stored(tasks, answered)
-        return self._with_warnings(tasks, answered)
+        return self._known.with_warnings(tasks, answered)
 
     def _share_one_verdict(self, tasks: SimilarTasks) -> bool:
         """Return whether the tasks need nothing from the ledger, and validating one of them validates all."""
@@ -242,7 +240,7 @@ class Submits:
         answers = self._store([topic] * len(tasks), tasks.keys, values, deadline)
         with self._lock:
             self._stored_counts[task.handler] += [answer.error for answer in answers].count(None)
-        return self._with_warnings([task] * len(tasks), answers)
+        return self._known.with_warnings([task] * len(tasks), answers)
 
     def _store(
         self, topics: Sequence[str], keys: Sequence[int], values: Sequence[bytes], deadline: float
@@ -256,25 +254,6 @@ class Submits:
             else Submitted(key=key, error=NOT_ACKNOWLEDGED.format(key=key, reason=reason), code="unavailable")
             for key, reason in zip(keys, reasons, strict=True)
         ]
-
-    def _with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
-        """Add a warning to each task whose function is from a different module than the nodes' handler."""
-        warnings = {
-            (handler, module): warning
-            for handler, module in set(map(_handler_and_module, tasks))
-            if module and (warning := module_mismatch_warning(handler, module, self._modules(handler)))
-        }
-        if not warnings:
-            return answers
-        return [
-            replace(answer, warning=warnings.get(_handler_and_module(task), ""))
-            for task, answer in zip(tasks, answers, strict=True)
-        ]
-
-    def _modules(self, handler: str) -> set[str]:
-        """Return the modules that define this handler on any node."""
-        local = self._handlers.get(handler)
-        return {*self._directory().modules.get(handler, ()), *([] if local is None else [local.module])}
 
     def _count_stored(self, tasks: Sequence[NewTask], answers: Sequence[Submitted]) -> None:
         """Count the tasks that were neither refused nor duplicates (`was_bound`)."""
@@ -295,7 +274,7 @@ class Submits:
     def prepare_retry(self, envelope: Envelope, priority: str) -> tuple[str, bytes] | Submitted:
         """Return the topic and record for the retry of a dead task, or the refusal. Raises `RecordError`."""
         queue = queue_of(envelope, priority, str(self._lane_for(envelope.handler, envelope.kind)))
-        if refused := self._refuse_names(queue.handler, priority) or self._admit(queue, 1):
+        if refused := self._known.refuse_names(queue.handler, priority) or self._admit(queue, 1):
             return refused
         topic, header = self._destination(queue)
         if header:  # the header names the tenant, so the envelope need not
@@ -307,14 +286,14 @@ class Submits:
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
         """Validate a task that a schedule will submit later, ignoring the current load. Raises `Refused`."""
         handler = self.resolve_rename(handler)
-        refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, ())
+        refused = self._known.refuse_names(handler, priority) or self._known.refuse_call(handler, call, ())
         if refused is not None:
             raise Refused(refused.error or refused.code)
         guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
 
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
         """Validate and encode a schedule's task without storing it. Return its topic and record, or the refusal."""
-        [task] = self._renamed([task])
+        [task] = self._known.renamed([task])
         prepared = self._prepare(task, [task.arguments])
         return prepared if isinstance(prepared, Submitted) else (prepared[0], prepared[1][0])
 
@@ -436,7 +415,7 @@ class Submits:
         `call` has the number of their positional arguments and the names of their keyword arguments. `unsure` lists
         the keywords that look like misspelled options. The tasks are refused unless the handler has such parameters.
         """
-        refused = self._refuse_names(handler, priority) or self._refuse_call(handler, call, unsure)
+        refused = self._known.refuse_names(handler, priority) or self._known.refuse_call(handler, call, unsure)
         if refused is not None:
             return refused
         try:
@@ -458,46 +437,11 @@ class Submits:
             return tasks_topic(self._prefix), header_of(queue)
         return lane_topic(self._prefix, queue.lane, queue.priority), b""
 
-    def resolve_rename(self, handler: str) -> str:
-        """Return the handler's new name if it was renamed and no node has the old one, and else its own name."""
-        rename = self._rules().new_name(handler, lambda name: name in self._handlers or self._directory().has(name))
-        return handler if rename is None else rename.new
-
-    def _renamed(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
-        if not self._rules().renames:
-            return tasks
-        if isinstance(tasks, SimilarTasks):
-            return replace(tasks, shared=self._renamed([tasks.shared])[0])
-        names = {name: self.resolve_rename(name) for name in {task.handler for task in tasks}}
-        return [
-            task if names[task.handler] == task.handler else replace(task, handler=names[task.handler], module="")
-            for task in tasks
-        ]
-
-    def _refuse_names(self, handler: str, priority: str) -> Submitted | None:
-        """Refuse an unknown handler or priority."""
-        if handler in self._handlers and priority in PRIORITIES:
-            return None
-        others = self._directory()
-        return refuse_names(
-            handler, priority, {*self._handlers, *self._absent_handlers(), *others.handlers, *others.absent}
-        )
-
-    def _refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
-        """Refuse arguments that do not fit the handler's parameters."""
-        reason = call_refusal(handler, self._versions(handler), call, unsure)
-        return None if reason is None else Submitted(key=0, error=reason, code="invalid")
-
-    def _versions(self, handler: str) -> set[str | None]:
-        """Return the parameters of each version of the handler in the cluster."""
-        local = self._handlers.get(handler)
-        return {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
-
     def _refuse_task(self, task: NewTask, route: _Route | Submitted, is_behind: bool) -> Submitted | None:
         """Return why this task is refused, because of its route, its options or its key, or None."""
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
-        if (reason := model_refusal(task.arguments)) and rebuilds_models(self._versions(task.handler)):
+        if (reason := model_refusal(task.arguments)) and rebuilds_models(self._known.versions(task.handler)):
             return Submitted(key=task.key, error=reason, code="invalid")
         if task.order_key and not route.header:
             error = "order_key is not available until all nodes are upgraded to version 0.3"
