@@ -13,7 +13,7 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup, Due
 from quorate.cluster.node.delays.key_index import CHUNK_RECORDS
-from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, replacement_of
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed, record_id
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import TIER_PARTITIONS, all_topics, delay_group, delay_topic
 from quorate.cluster.values.timing import WhenDue
@@ -50,7 +50,7 @@ class StoredDelays:
 
     def due(self, *keys: int) -> dict[int, Due]:
         records = {key: Delayed(self.due_ms + key, "due", b"task") for key in keys}
-        return {key: Due(one.due_ms, WhenDue.RUN, replacement_of(key, one)) for key, one in records.items()}
+        return {key: Due(one.due_ms, WhenDue.RUN, record_id(key, one)) for key, one in records.items()}
 
     def complete_all(self) -> None:
         member = Consumer({"bootstrap.servers": self.kafka, "group.id": delay_group(self.prefix)})
