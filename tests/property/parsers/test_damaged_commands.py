@@ -12,7 +12,7 @@ from quorate.cluster.node.cancels import cancels_table as cancels
 from quorate.cluster.node.handlers import labels_table as labels
 from quorate.cluster.node.limits import legacy_limits, limit_commands
 from quorate.cluster.node.members.cluster_version import switch_command
-from quorate.cluster.node.ordering import task_order
+from quorate.cluster.node.ordering import bursts, task_order
 from quorate.cluster.node.partitions import partitions_table as partitions
 from quorate.cluster.node.schedules import schedules_table as schedules
 from quorate.cluster.values.schedule import Schedule
@@ -60,6 +60,12 @@ COMMANDS: dict[str, list[Any]] = {
     "confirm order": [task_order.OPCODE, "confirm", [[5, 11]]],
     "remove from order": [task_order.OPCODE, "remove", [[5, 11]]],
     "skip in order": [task_order.OPCODE, "skip", 1],
+    "join a burst": bursts.join([(6, 11, 500)], 1000),
+    "confirm a revision": bursts.confirm([(12, 1, 11)]),
+    "close a burst": bursts.close([(6, 12, 1)]),
+    "drop a burst": bursts.drop([(6, 12, 1)]),
+    "cancel a burst": bursts.cancel([12]),
+    "forget a burst": bursts.forget([12], 1000),
     "close": [Opcode.CLOSE_SESSION, SESSION, 1],
 }
 
