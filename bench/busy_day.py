@@ -24,6 +24,7 @@ from quorate import Client, DeadFilter, TaskGroup, new_task
 
 STEP = 50_000  # tasks per submit call
 SETTLE_S = 3.0  # for the node's counts, which follow once a second
+WAITING_S = 60.0  # long enough for the node to hold back every limited tenant, and to review them
 WEEK_S = 7 * 86_400
 
 
@@ -75,6 +76,14 @@ class BusyDay:
         with self._timed("run_s"):
             self._client.group(keys).wait(TIMEOUT_S)
 
+    def limited(self, count: int) -> None:
+        """Let each tenant use up its hourly limit, and then submit one more task for each."""
+        with self._memory("bytes_each", count):
+            with self._timed("run_s"):
+                self._client.group(self._submit_each(count, "tenant", "hourly")).wait(TIMEOUT_S)
+            self._submit_each(count, "tenant", "hourly")
+            self._probe("other_round_trip_max_s", WAITING_S)
+
     def purge(self, count: int) -> None:
         self._client.pause("handler:nothing")
         groups = list(self._submit("nothing", count))
@@ -95,17 +104,24 @@ class BusyDay:
             with self._timed("other_round_trip_max_s"):
                 self._client.submit("send", number).result(TIMEOUT_S)
 
+    def _probe(self, name: str, seconds: float) -> None:
+        """Time the round trips of an unrelated task for this long."""
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            with self._timed(name):
+                self._client.submit("send", 0).result(TIMEOUT_S)
+
     def _submit(self, handler: str, count: int, **options: Any) -> Iterator[TaskGroup]:
         argument = str(self._repaired) if handler in ("broken", "outage") else 1
         for first in range(0, count, STEP):
             yield self._client.submit_many(handler, [(argument,)] * min(STEP, count - first), **options)
 
-    def _submit_each(self, count: int, option: str) -> list[int]:
+    def _submit_each(self, count: int, option: str, handler: str = "nothing") -> list[int]:
         """Submit tasks that each have another value of this option."""
         keys: list[int] = []
         for first in range(0, count, STEP):
             numbers = range(first, min(count, first + STEP))
-            tasks = [new_task("nothing", [number], **{option: f"{number:036}"}) for number in numbers]
+            tasks = [new_task(handler, [number], **{option: f"{number:036}"}) for number in numbers]
             keys += [answer.key for answer in self._client.submit_tasks(tasks, TIMEOUT_S) if answer.error is None]
         self.figures["refused"] = count - len(keys)
         return keys
@@ -139,6 +155,7 @@ CASES: dict[str, tuple[Callable[[BusyDay, int], None], int]] = {
     "dead": (BusyDay.dead, 100_000),
     "delayed": (BusyDay.delayed, 2_000_000),
     "tenants": (BusyDay.tenants, 1_000_000),
+    "limited": (BusyDay.limited, 100_000),
     "purge": (BusyDay.purge, 1_000_000),
     "retries": (BusyDay.retries, 100_000),
 }

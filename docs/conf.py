@@ -32,6 +32,7 @@ navigation = {
             "use/deduplication",
             "use/ordering",
             "use/debouncing",
+            "use/named-limits",
             "use/delays-and-schedules",
             "use/cancellation",
             "use/outbox",

@@ -36,6 +36,7 @@ from quorate.executor.handlers.call import Call
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import CheckTerms, CheckWhen, Guarantee
 from quorate.executor.handlers.hooks import on_failure, on_worker_start, on_worker_stop
+from quorate.executor.handlers.limit import Limit
 from quorate.executor.handlers.registry import handler
 from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
 from quorate.executor.languages.find_java import find_java
@@ -107,6 +108,7 @@ __all__ = [
     "Lane",
     "LaneStatistics",
     "Level",
+    "Limit",
     "Limits",
     "Outcome",
     "PayloadError",

@@ -18,6 +18,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
+import sys
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -631,6 +632,18 @@ class Executor:
             The key, handler, kind, lane and run time of each task, longest first.
         """
         return self._intake.call(lambda: self._owner.commands.longest(count))
+
+    def report_running(self, receive: Callable[[list[RunningTask]], None]) -> None:
+        """List all running tasks without waiting for the executor's thread.
+
+        Args:
+            receive: Called on that thread with the tasks, as `longest` returns them. It must not block.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+            ExecutorFull: Too many calls are pending.
+        """
+        self._intake.post(lambda: receive(self._owner.commands.longest(sys.maxsize)))
 
     def sources(self) -> list[SourceStatistics]:
         """Return the state, handlers and latest error of every source."""

@@ -6,7 +6,7 @@ import asyncio
 import subprocess
 from pathlib import Path
 
-from quorate import Retry, handler
+from quorate import Limit, Retry, handler
 
 
 @handler
@@ -16,6 +16,11 @@ def send(number: int) -> dict[str, object]:
 
 @handler
 def nothing(number: int) -> None:
+    pass
+
+
+@handler(limits=[Limit("hourly", rate=1, per="hour", scope="tenant")])
+def hourly(number: int) -> None:
     pass
 
 

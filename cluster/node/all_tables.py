@@ -12,6 +12,7 @@ from quorate.cluster.node.limits.limits_table import LimitsTable
 from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
+from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.consensus import Table
 
@@ -28,4 +29,5 @@ def new_tables() -> list[Table]:
         PartitionsTable(),
         orders,
         orders.bursts,
+        PermitsTable(),
     ]

@@ -107,6 +107,7 @@ class Housekeeping:
             max_running={name: limit for name in running if (limit := handlers[name].max_running)},
             adaptive_limits=statistics.adaptive_limits,
             max_rate={name: one.max_rate for name, one in handlers.items() if one.max_rate},
+            limits={name: one.limits for name, one in handlers.items() if one.limits},
             index=self._flow.summary,  # the unfinished tasks in this node's partitions
             delayed=self._topics.delayed,
             dead=self._dead.unsettled_count() or 0,

@@ -25,6 +25,7 @@ from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.parts import LocalParts, Parts
+from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
@@ -88,7 +89,7 @@ class Node(NodeApi):
         labels = ClusterLabels(settings.listen, failed=self.fail)
         schedules_changed = threading.Event()
         schedules, cancels, orders = SchedulesTable(schedules_changed.set), CancelsTable(), OrderTable()
-        version, partitions = VersionTable(), PartitionsTable()
+        version, partitions, permits = VersionTable(), PartitionsTable(), PermitsTable()
         inbox, reports = FlowInbox(), TaskReports()
 
         # The executor's callbacks. `done` receives the tasks that returned None without output, and `ended` the rest.
@@ -109,7 +110,17 @@ class Node(NodeApi):
             tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
             insecure=settings.insecure,
             joining=settings.join,
-            tables=[limits.table, labels.table, schedules, cancels, version, partitions, orders, orders.bursts],
+            tables=[
+                limits.table,
+                labels.table,
+                schedules,
+                cancels,
+                version,
+                partitions,
+                orders,
+                orders.bursts,
+                permits,
+            ],
             on_failure=self.fail,
             bind=settings.bound(settings.listen),
             outwait_previous_session=self._remote_leases.is_set,
@@ -141,6 +152,7 @@ class Node(NodeApi):
             schedules_changed=schedules_changed,
             cancels=cancels,
             orders=orders,
+            permits=permits,
             version=version,
             partitions=partitions,
             inbox=inbox,

@@ -15,6 +15,7 @@ then calls back to start the parts that use the topics.
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -47,7 +48,6 @@ from quorate.cluster.node.housekeeping import Housekeeping
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.shared_totals import SharedTotals
-from quorate.cluster.node.limits.tenant_leases import TenantLeases
 from quorate.cluster.node.load.runs import NodeRuns
 from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.last_will import LastWill
@@ -59,6 +59,8 @@ from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
+from quorate.cluster.node.permits.named_view import named_limits
+from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.queues.backlog import Backlog
 from quorate.cluster.node.queues.local_tasks import LocalTasks
 from quorate.cluster.node.queues.peer_queries import PeerQueries
@@ -101,6 +103,7 @@ class LocalParts:
     schedules_changed: threading.Event
     cancels: CancelsTable
     orders: OrderTable
+    permits: PermitsTable
     version: VersionTable
     partitions: PartitionsTable
     inbox: FlowInbox
@@ -174,6 +177,7 @@ class Parts:
             others=other_nodes,
             cancels=core.cancels,
             orders=core.orders,
+            permits=core.permits,
         )
         shared_consumer = self._ownership.kafka_client  # lets the scanner close its own consumer while it is idle
         self._scanner = scanner = LogScanner(
@@ -255,7 +259,7 @@ class Parts:
         dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable, other_nodes)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
         doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision
-        changes = OperatorChanges(ledger, limits, core.version)
+        changes = OperatorChanges(ledger, limits, core.version, other_nodes)
         missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
             other_nodes, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
@@ -306,6 +310,7 @@ class Parts:
                 submits,
                 other_nodes,
                 core.orders,
+                core.permits,
                 limits=limits.state,
                 lane_for=lane_for,
             ),
@@ -321,6 +326,9 @@ class Parts:
                 submits,
                 limits.state,
                 core.labels.table,
+                named_limits=lambda: named_limits(
+                    executor.handlers, other_nodes.directory(), limits.rules(), core.permits, int(1000 * time.time())
+                ),
                 why_not_ready=core.why_not_ready,
                 counted=parts_with_counters,
                 summary=lambda: flow.summary,
@@ -393,11 +401,8 @@ class Parts:
             failed=failed,
         )
 
-        # Obtains this node's shares of the tenants' concurrency limits.
-        tenant_limit_shares = TenantLeases(flow, ledger, failed=failed)
-
         # `start` starts the services in this order, after the flow thread. `stop_dispatching` stops them in reverse.
-        self._services = (peer_queries, upgrade, housekeeping, tenant_limit_shares, self._ownership)
+        self._services = (peer_queries, upgrade, housekeeping, self._ownership)
         self._started_by_housekeeping = (scheduler, cluster_limit_shares, purged_delays, delay_indexer)
 
     def start(self) -> None:

@@ -759,16 +759,34 @@ class ChangeView(_message.Message):
     def __init__(self, number: _Optional[int] = ..., at_ms: _Optional[int] = ..., who: _Optional[str] = ..., verb: _Optional[str] = ..., subject: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
 
 class LimitsResponse(_message.Message):
-    __slots__ = ("numbers", "paused", "purged", "history")
+    __slots__ = ("numbers", "paused", "purged", "history", "named")
     NUMBERS_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     PURGED_FIELD_NUMBER: _ClassVar[int]
     HISTORY_FIELD_NUMBER: _ClassVar[int]
+    NAMED_FIELD_NUMBER: _ClassVar[int]
     numbers: _containers.RepeatedCompositeFieldContainer[ChangeView]
     paused: _containers.RepeatedCompositeFieldContainer[ChangeView]
     purged: _containers.RepeatedCompositeFieldContainer[ChangeView]
     history: _containers.RepeatedCompositeFieldContainer[ChangeView]
-    def __init__(self, numbers: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., paused: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., purged: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., history: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ...) -> None: ...
+    named: _containers.RepeatedCompositeFieldContainer[NamedLimitView]
+    def __init__(self, numbers: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., paused: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., purged: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., history: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., named: _Optional[_Iterable[_Union[NamedLimitView, _Mapping]]] = ...) -> None: ...
+
+class NamedLimitView(_message.Message):
+    __slots__ = ("subject", "value", "description", "handlers", "used", "scope")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    HANDLERS_FIELD_NUMBER: _ClassVar[int]
+    USED_FIELD_NUMBER: _ClassVar[int]
+    SCOPE_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    value: int
+    description: str
+    handlers: _containers.RepeatedScalarFieldContainer[str]
+    used: int
+    scope: str
+    def __init__(self, subject: _Optional[str] = ..., value: _Optional[int] = ..., description: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., used: _Optional[int] = ..., scope: _Optional[str] = ...) -> None: ...
 
 class ChangeLimitRequest(_message.Message):
     __slots__ = ("verb", "subject", "value", "who")
@@ -1343,7 +1361,7 @@ class QueuesRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class QueueView(_message.Message):
-    __slots__ = ("handler", "waiting", "running", "in_doubt", "since_ms", "reason", "detail", "work_s")
+    __slots__ = ("handler", "waiting", "running", "in_doubt", "since_ms", "reason", "detail", "work_s", "limit")
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
@@ -1352,6 +1370,7 @@ class QueueView(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     DETAIL_FIELD_NUMBER: _ClassVar[int]
     WORK_S_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
     handler: str
     waiting: int
     running: int
@@ -1360,7 +1379,8 @@ class QueueView(_message.Message):
     reason: str
     detail: str
     work_s: float
-    def __init__(self, handler: _Optional[str] = ..., waiting: _Optional[int] = ..., running: _Optional[int] = ..., in_doubt: _Optional[int] = ..., since_ms: _Optional[int] = ..., reason: _Optional[str] = ..., detail: _Optional[str] = ..., work_s: _Optional[float] = ...) -> None: ...
+    limit: str
+    def __init__(self, handler: _Optional[str] = ..., waiting: _Optional[int] = ..., running: _Optional[int] = ..., in_doubt: _Optional[int] = ..., since_ms: _Optional[int] = ..., reason: _Optional[str] = ..., detail: _Optional[str] = ..., work_s: _Optional[float] = ..., limit: _Optional[str] = ...) -> None: ...
 
 class QueuesResponse(_message.Message):
     __slots__ = ("queues", "is_complete", "counted_ms")

@@ -37,8 +37,9 @@ from quorate.cluster.node.lifecycle.instructions import Doubt, StoreDead, StoreR
 from quorate.cluster.node.lifecycle.live_task import Ending, Record
 from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
-from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.node.ordering.bursts import BurstTable
+from quorate.cluster.node.permits.needs import refuse_cost
 from quorate.cluster.node.retries.retry_record import RetryPlanner, last_error, last_traceback, setbacks_of
 from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
 from quorate.cluster.node.task_status.claim_status import claimed_status
@@ -168,6 +169,8 @@ class MemoryTasks:
             return Submitted(key=task.key, error=str(error), code="invalid")
         first_unissued_key = self._ledger.high_water()
         refused = refuse_options(task, now_ms) or refuse_key(task.key, first_unissued_key)
+        if task.cost != 1 and not refused:
+            refused = refuse_cost(task, [self._handlers[task.handler].limits], NO_RULES)
         if refused is not None:
             return refused
         key = task.key or self._ledger.reserve(1).start

@@ -217,11 +217,13 @@ def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
         lambda queue: queue.work_s,
     )
     blocked = GaugeMetricFamily(
-        "quorate_queue_blocked", f"1 while the reason holds back waiting tasks. {CLUSTER}", labels=["handler", "reason"]
+        "quorate_queue_blocked",
+        f"1 while the reason holds back waiting tasks. {CLUSTER}",
+        labels=["handler", "reason", "limit"],
     )
     for queue in queues:
         if queue.reason:
-            blocked.add_metric([queue.handler, queue.reason], 1)
+            blocked.add_metric([queue.handler, queue.reason, *([queue.limit] if queue.limit else [])], 1)
     yield blocked
 
 

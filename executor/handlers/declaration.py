@@ -21,6 +21,7 @@ from quorate.executor.handlers.guarantee import (
     require_check,
     require_check_timeout,
 )
+from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.retries import Retry
 from quorate.executor.task import Lane, Resource
@@ -61,6 +62,7 @@ class Handler:
         module: The Python module that defines the handler, or empty if unknown.
         batch: How tasks are combined into one call, or `None` if each task is its own call.
         has_own_workers: Whether the handler runs in workers of its own, with exactly `max_running` slots.
+        limits: The named limits that its tasks use.
         source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:
@@ -85,6 +87,7 @@ class Handler:
     module: str = ""
     batch: Batch | None = None
     has_own_workers: bool = False
+    limits: tuple[Limit, ...] = ()
     source: Source = field(default=PLAIN, metadata=LOCAL)  # `LOCAL` fields are left out of `to_fields`
 
     def __post_init__(self) -> None:
@@ -110,6 +113,8 @@ class Handler:
             )
         if self.batch is not None and not isinstance(self.batch, Batch):
             raise HandlerError(f"handler {self.name!r}: batch is {self.batch!r}; expected a Batch, or None")
+        check_limits(self.name, self.limits)
+        object.__setattr__(self, "limits", tuple(self.limits))
         if self.batch is not None and self.threads:
             raise HandlerError(
                 f"handler {self.name!r}: each batch has a worker process to itself, so threads=True has no effect; "
@@ -163,6 +168,7 @@ class Handler:
             parameters=None,
             batch=None,
             has_own_workers=False,
+            limits=(),
         )
 
     def to_fields(self) -> list[object]:

@@ -7,7 +7,7 @@ the user's modules, and then reports these declarations to its node.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -20,6 +20,7 @@ from quorate.executor.handlers.declaration import Handler, TimeLimit, parse_lane
 from quorate.executor.handlers.declared_functions import note_handler
 from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
+from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.parameters import describe_parameters
 from quorate.executor.retries import Retry
 
@@ -99,6 +100,7 @@ def handler(
     convert: bool = False,
     concurrency: int | None = None,
     setup: Callable[[], object] | None = None,
+    limits: Sequence[Limit] = (),
 ) -> Callable[[F], F]: ...
 def handler(
     function: F | None = None,
@@ -124,6 +126,7 @@ def handler(
     convert: bool = False,
     concurrency: int | None = None,
     setup: Callable[[], object] | None = None,
+    limits: Sequence[Limit] = (),
 ) -> F | Callable[[F], F]:
     """Declare a function or coroutine function as a task handler.
 
@@ -174,6 +177,7 @@ def handler(
             gets that many processes, and a coroutine or a handler with `threads` gets one. Replaces `max_running`.
         setup: A function or coroutine function that each of those workers calls when it starts, for example to load a
             model. Requires `concurrency`.
+        limits: Up to eight named limits, which other handlers may share. A task starts only when it fits into all of them.
 
     Returns:
         The function, unchanged, or a decorator if `function` is omitted.
@@ -200,6 +204,7 @@ def handler(
         if batch is not None:
             require_list_parameter(handler_name, signature)
         _check_own_workers(handler_name, concurrency, setup, max_running)
+        _check_shared_limits(handler_name, limits)
         parsed_check, check_terms = read_check(
             handler_name, check, when=check_when, timeout_s=check_timeout_s, settle_s=settle_s
         )
@@ -221,6 +226,7 @@ def handler(
             parameters=describe_parameters(target) if batch is None else ANY_PARAMETERS,
             batch=batch,
             has_own_workers=concurrency is not None,
+            limits=tuple(limits),
             module=getattr(target, "__module__", None) or "",
         )
         existing = _registered.get(handler_name)
@@ -242,6 +248,19 @@ def handler(
         return target
 
     return declare if function is None else declare(function)
+
+
+def _check_shared_limits(name: str, limits: Sequence[Limit]) -> None:
+    """Raise `HandlerError` if the limits are invalid, or another handler defines one of them differently."""
+    check_limits(name, limits)
+    by_name = {limit.name: limit for limit in limits}
+    for other, registered in _registered.items() if limits else ():
+        for limit in registered.declaration.limits if other != name else ():
+            if by_name.get(limit.name, limit) != limit:
+                raise HandlerError(
+                    f"handlers {other!r} and {name!r} define the limit {limit.name!r} differently; "
+                    "pass the same Limit to both"
+                )
 
 
 def _check_own_workers(name: str, concurrency: object, setup: object, max_running: int | None) -> None:

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import asdict
 
 from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX, encode_lost, encode_value
 from quorate.executor.encoding.time_zones import join_zones, split_zones
@@ -29,6 +30,7 @@ from quorate.executor.handlers.guarantee import (
     parse_check_when,
     parse_guarantee,
 )
+from quorate.executor.handlers.limit import CLUSTER, Limit
 from quorate.executor.ipc.frames import Message
 from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.retries import Retry
@@ -97,6 +99,18 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         parameters=terms.parameters[:TEXT_CHARS_MAX] if terms.HasField("parameters") else None,
         module=terms.module[:NAME_CHARS_MAX],
         retry=_read_retry(terms.retry) if terms.HasField("retry") else Retry(),
+        limits=tuple(map(_read_limit, terms.limits)),
+    )
+
+
+def _read_limit(terms: pb.LimitTerms) -> Limit:
+    return Limit(
+        terms.name,
+        concurrency=terms.concurrency or None,
+        rate=terms.rate or None,
+        per=terms.per,
+        scope=terms.scope or CLUSTER,
+        weighted=terms.weighted,
     )
 
 
@@ -140,6 +154,7 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
         finishes_when_cancelled=handler.finishes_when_cancelled,
         parameters=handler.parameters,
         module=handler.module,
+        limits=[pb.LimitTerms(**asdict(limit)) for limit in handler.limits],
         check=None if check is None else _check_message(check),
         retry=pb.RetryTerms(
             max_attempts=retry.max_attempts,

@@ -70,7 +70,7 @@ class WorkerWelcome(_message.Message):
     def __init__(self, protocol: _Optional[int] = ..., session: _Optional[str] = ..., is_resumed: _Optional[bool] = ..., silence_s: _Optional[float] = ..., return_s: _Optional[float] = ...) -> None: ...
 
 class HandlerTerms(_message.Message):
-    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module", "max_rate")
+    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module", "max_rate", "limits")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
@@ -83,6 +83,7 @@ class HandlerTerms(_message.Message):
     FINISHES_WHEN_CANCELLED_FIELD_NUMBER: _ClassVar[int]
     MODULE_FIELD_NUMBER: _ClassVar[int]
     MAX_RATE_FIELD_NUMBER: _ClassVar[int]
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
     name: str
     version: str
     lane: str
@@ -95,7 +96,24 @@ class HandlerTerms(_message.Message):
     finishes_when_cancelled: bool
     module: str
     max_rate: float
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ..., max_rate: _Optional[float] = ...) -> None: ...
+    limits: _containers.RepeatedCompositeFieldContainer[LimitTerms]
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ..., max_rate: _Optional[float] = ..., limits: _Optional[_Iterable[_Union[LimitTerms, _Mapping]]] = ...) -> None: ...
+
+class LimitTerms(_message.Message):
+    __slots__ = ("name", "concurrency", "rate", "per", "scope", "weighted")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
+    RATE_FIELD_NUMBER: _ClassVar[int]
+    PER_FIELD_NUMBER: _ClassVar[int]
+    SCOPE_FIELD_NUMBER: _ClassVar[int]
+    WEIGHTED_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    concurrency: int
+    rate: int
+    per: str
+    scope: str
+    weighted: bool
+    def __init__(self, name: _Optional[str] = ..., concurrency: _Optional[int] = ..., rate: _Optional[int] = ..., per: _Optional[str] = ..., scope: _Optional[str] = ..., weighted: _Optional[bool] = ...) -> None: ...
 
 class CheckOfHandler(_message.Message):
     __slots__ = ("when", "is_fencing", "settle_s", "timeout_s")

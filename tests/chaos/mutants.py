@@ -144,6 +144,9 @@ MUTANTS: dict[str, Mutant] = {
             Edit("cluster/node/ordering/bursts.py", "is_accepted = revision <= burst.stored", "is_accepted = True"),
         )
     ),
+    "Each node counts a named limit by itself": Mutant(
+        (Edit("cluster/node/permits/needs.py", "{parts[limit.scope]}", "{parts[limit.scope]}@{node}"),)
+    ),
     "The retry of a dead task is checked only under its new key": Mutant(
         (Edit("cluster/node/lifecycle/steps.py", "(*task.record.retry_of, task.key), None", "(task.key,), None"),)
     ),

@@ -9,9 +9,17 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.cluster.node.lifecycle import suspects
-from quorate.cluster.node.lifecycle.events import ClaimAnswered, Event, FailAnswered, MarkAnswered, ReleaseAnswered
+from quorate.cluster.node.lifecycle.events import (
+    ClaimAnswered,
+    Event,
+    FailAnswered,
+    MarkAnswered,
+    RecordsArrived,
+    ReleaseAnswered,
+)
 from quorate.cluster.node.lifecycle.instructions import Instruction
 from quorate.cluster.node.lifecycle.instructions import Run as RunTasks
+from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.node.lifecycle.suspects import probation_s
 from quorate.cluster.node.retries.retry_record import suspicion_of
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, decode_key
@@ -19,6 +27,7 @@ from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
 from quorate.executor import Guarantee, Task
+from tests.dispatch.limits import PURGED_TENANT, LimitChecker
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, POISON, PURGED, RENAMED, TENANT_LIMIT
 
 if TYPE_CHECKING:
@@ -64,6 +73,7 @@ class Invariants:
         self.submitted: dict[int, float] = {}  # when the submits of ordered tasks began
         self.acknowledged: dict[int, float] = {}
         self.checks: Counter[str] = Counter()
+        self._limits = LimitChecker(world)
         self.has_faults = not world.scenario.is_connected
 
     def must_fail(self, key: int) -> bool:
@@ -78,6 +88,9 @@ class Invariants:
     def handled(self, node: Node, event: Event, instructions: Sequence[Instruction]) -> None:
         """Count the ledger's answers, and check what `TaskLife` has made of an event."""
         match event:
+            case RecordsArrived() if self._world.scenario.is_connected:  # a suspended node may act on older rules
+                for record in event.records:
+                    self._check_tenant(record)
             case ClaimAnswered():
                 self.checks.update(f"claim {answer.kind.name}" for answer in event.answers)
             case FailAnswered() | ReleaseAnswered():
@@ -91,6 +104,13 @@ class Invariants:
         for task in (task for each in instructions if isinstance(each, RunTasks) for task in each.tasks):
             if task.key in node.life._store.cancelling:
                 raise Violation(f"cancelled task offered: key {task.key} on {node.name}")
+
+    def _check_tenant(self, record: Record) -> None:
+        rules, key = self._world.rules, record.task.key
+        tenant = self._world.submits[key].tenant
+        if record.disposal is None and (tenant in rules.paused_tenants or tenant in rules.purged_tenants):
+            raise Violation(f"stopped tenant dispatched: key {key} of {tenant}")
+        self.checks["tenant purged"] += tenant in rules.purged_tenants
 
     def called(self, node: Node, tasks: Sequence[Task]) -> None:
         """Check one call of a handler."""
@@ -147,6 +167,8 @@ class Invariants:
             running = [world.submits[other] for each in world.living() for other in each.workers.running]
             if sum(one.handler == LIMITED and one.tenant == submit.tenant for one in running) > TENANT_LIMIT:
                 raise Violation(f"tenant limit exceeded: key {key}")
+        if exceeded := self._limits.violation(node, key):
+            raise Violation(exceeded)
         if submit.order:
             self._check_order(key, submit.order)
 
@@ -275,7 +297,7 @@ class Invariants:
             allowed.add(Outcome.DEAD)
         if submit.handler == RENAMED and self.interruptions[key]:  # the lost attempt may have been under the old name
             allowed |= {Outcome.DEAD, Outcome.ABANDONED}
-        if key in self.cancelled:
+        if key in self.cancelled or submit.tenant == PURGED_TENANT:
             allowed.add(Outcome.CANCELLED)
         if submit.expires_s:
             allowed |= {Outcome.EXPIRED, Outcome.DEAD} if self.starts[key] or self.has_faults else {Outcome.EXPIRED}

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable, evict_command
+from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.consensus import ConsensusError, OutcomeUnknown, operations
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
@@ -30,8 +31,8 @@ KEYS_MAX = 10_000
 AGAIN_S = 0.1
 
 
-def _machine(table: PartitionsTable, orders: OrderTable, cancels: CancelsTable) -> LedgerMachine:
-    machine = LedgerMachine([table, orders, orders.bursts, cancels])
+def _machine(table: PartitionsTable, orders: OrderTable, cancels: CancelsTable, permits: PermitsTable) -> LedgerMachine:
+    machine = LedgerMachine([table, orders, orders.bursts, cancels, permits])
     machine.blocks.next_key = KEYS_MAX
     return machine
 
@@ -41,7 +42,8 @@ class Ledger:
 
     def __init__(self, world: World) -> None:
         self._world, self.table, self.orders, self.cancels = world, PartitionsTable(), OrderTable(), CancelsTable()
-        self.machine = _machine(self.table, self.orders, self.cancels)
+        self.permits = PermitsTable()
+        self.machine = _machine(self.table, self.orders, self.cancels, self.permits)
         self.entries: list[bytes] = []
         self.proposers = count(LEADER + 1)
         self.renewed_s: dict[int, float] = {}
@@ -91,8 +93,8 @@ class Replica(KeyReads):
 
     def __init__(self, world: World, node: Node) -> None:
         self._world, self._node, self.table, self.orders = world, node, PartitionsTable(), OrderTable()
-        self.cancels = CancelsTable()
-        self._machine = _machine(self.table, self.orders, self.cancels)
+        self.cancels, self.permits = CancelsTable(), PermitsTable()
+        self._machine = _machine(self.table, self.orders, self.cancels, self.permits)
         self._raft = SimpleNamespace(ledger=self._machine)  # type: ignore[assignment]
         self._proposer = next(world.ledger.proposers)
         self.session = world.ledger.open(self._proposer, node.name)

@@ -22,7 +22,7 @@ from tests.dispatch import operator
 from tests.dispatch.changes import Changes
 from tests.dispatch.mutant import Mutant, Replacement
 from tests.dispatch.options import cancelling, harsh, outlasting, poisoned, retrying
-from tests.dispatch.scenario import ONCE, PLAIN, Scenario, Submit, retried_twice, silent_borrower, trapped
+from tests.dispatch.scenario import ONCE, PLAIN, Scenario, Submit, contended, retried_twice, silent_borrower, trapped
 from tests.dispatch.workers import Worker
 
 _retry, _mark, _finish, _run = Steps.store_retry, Steps.mark, Steps.finish, Steps.run
@@ -193,7 +193,7 @@ LIFECYCLE_MUTANTS = {
     "lost-runs-again": Mutant(_after_a_lost_run(Steps.run), "attempt started twice", outlasting),
     "completed-instead-of-given-back": Mutant((Steps, "drop", _complete_unfinished), EARLY, harsh),
     "revoked-doubles-are-forgotten": Mutant(
-        (NodeEvents, "_give_back_duplicates", _forget_doubles), "never settled", harsh
+        (NodeEvents, "_give_back_duplicates", _forget_doubles), "never settled", contended
     ),
     "claims-of-closed-sessions": Mutant(
         (NodeEvents, "session_opened", _claims_of_closed_sessions), "inconsistent tasks", outlasting

@@ -14,7 +14,6 @@ from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
-from quorate.cluster.node.limits import tenant_limits
 from quorate.cluster.node.ordering.key_list import KeyList
 from quorate.cluster.node.ordering.task_order import confirm
 from quorate.cluster.values.formats.checkpoint import Checkpoint
@@ -26,6 +25,7 @@ from tests.dispatch import scenario
 from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS
 from tests.dispatch.kafka import Scanner
 from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
+from tests.dispatch.limit_mutants import LIMIT_MUTANTS
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.scenario import Scenario
 
@@ -174,8 +174,5 @@ MUTANTS = LIFECYCLE_MUTANTS | {
     "one-handler-takes-all-bytes": Mutant(
         (TaskQueues, "_bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
-    "no-slot-awaits-a-tenant-limit": Mutant(
-        (tenant_limits, "AWAIT_S", 0.0), "started late", scenario.limited_beside_long
-    ),
 }
-MUTANTS |= DEBOUNCING_MUTANTS
+MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS

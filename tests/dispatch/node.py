@@ -17,7 +17,7 @@ from quorate.cluster.node.lifecycle.instructions import Instruction
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
-from quorate.consensus import Share, operations
+from quorate.consensus import operations
 from quorate.executor import Guarantee, Lane
 from tests.dispatch.deliveries import Deliveries
 from tests.dispatch.invariants import Violation
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 TURN_S = 0.0005
 CHORES_S = 0.25
 SPINS_MAX = 200
-NO_SHARE = Share(0, 0)
 
 
 class Inbox(FlowInbox):
@@ -57,8 +56,7 @@ class Node:
     def __init__(self, world: World, name: str, *, is_voter: bool, is_special: bool) -> None:
         self._world, self.name, self.is_voter, self.is_special = world, name, is_voter, is_special
         self.is_alive, self.paused_until_s = True, 0.0
-        self.is_cut = self.has_noticed_cut = self.is_drained = self.is_stopping = self._is_allotting = False
-        self.shares: dict[str, Share] = {}
+        self.is_cut = self.has_noticed_cut = self.is_drained = self.is_stopping = False
         self._turn_s, self._spins = float("inf"), 0
         self._proposal: Future[Any] | None = None
         self.keys, self.holdings = Replica(world, self), NodeGrants()
@@ -66,18 +64,20 @@ class Node:
         self.scanner, self.delayer = Scanner(world, self), Delayer(world, self)
         self.workers = Workers(world, self, is_special=is_special)
         directory = SimpleNamespace(has_waiters=world.scenario.seed % 3 == 2, has=world.handlers.__contains__)
-        settings = SimpleNamespace(prefix=PREFIX, name=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
+        settings = SimpleNamespace(prefix=PREFIX, name=name, listen=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
         parts: dict[str, Any] = {
             "settings": settings,
             "ledger": self.keys,
             "executor": self.workers,
             "limits": SimpleNamespace(rules=lambda: world.rules),
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT),
-            "others": SimpleNamespace(directory=lambda: directory),
+            "others": SimpleNamespace(directory=lambda: directory, are_upgraded=True),
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
         self.flow = FlowThread(
-            FlowContext(**parts, cancels=self.keys.cancels, orders=self.keys.orders), *clients, failed=print
+            FlowContext(**parts, cancels=self.keys.cancels, orders=self.keys.orders, permits=self.keys.permits),
+            *clients,
+            failed=print,
         )
         self.flow._delayer, self.flow._connection = self.delayer, self
         self.flow._queues._index.cache_bytes = world.scenario.cache_bytes
@@ -105,6 +105,7 @@ class Node:
         """Return the counts and structures that are not empty. A node without tasks has none."""
         tasks, queues = self.flow._tasks, self.flow._queues
         index, lender, borrower = queues._index, queues._lender, queues._borrower
+        limiting, account = queues._limiting, queues._limiting.account
         parts = {
             "tasks": len(tasks) or tasks.life.held_bytes or tasks._driver.starting,
             "executor": len(self.workers),
@@ -118,7 +119,11 @@ class Node:
             "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered(),
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,
-            "tenants": queues.tenants._running or queues.tenants._awaiting_turn,
+            "permits": len(self.flow._permits) or account._held or account._unconfirmed or bool(account),
+            "limiting": list(limiting.waiters)
+            or limiting.waiters.ready
+            or limiting.waiters._by_subject
+            or limiting._paused,
             "filling": queues._filling._batches or queues._filling._released,
             "dispatcher": queues._dispatcher._queued,
         }
@@ -160,9 +165,6 @@ class Node:
         if self._spins > SPINS_MAX:
             raise Violation(f"busy loop on {self.name}")
         self._turn_in(max(TURN_S, wait_s))
-        if (flow.tenants_changed.is_set() or self.shares) and not self._is_allotting:
-            self._is_allotting = True
-            self._world.after(0.02, self._allot, self)
 
     def _chores(self) -> None:
         self._world.after(CHORES_S, self._chores, self)
@@ -181,27 +183,3 @@ class Node:
         self.scanner.assign(self.holdings.grants)
         if command is not None and (self._proposal is None or self._proposal.done()):
             self._proposal = self.keys.propose(operations.command(command))
-
-    def _allot(self) -> None:
-        """Negotiate the tenant limits, with a ledger that answers immediately."""
-        world, self._is_allotting = self._world, False
-        if world.suspended is self:
-            return
-        self.flow.tenants_changed.clear()
-
-        def others(name: str) -> dict[int, Share]:
-            nodes = (node for node in world.living() if node is not self and name in node.shares)
-            return {node.keys.session: node.shares[name] for node in nodes}
-
-        def mine(name: str) -> Share:
-            return self.shares.get(name, NO_SHARE)
-
-        state = self.keys.session, mine, list(self.shares), others, int(world.now), world.now
-        totals, asked = self.flow.allot_tenants(lambda tenants: tenants.allot(*state))
-        for name, (_, hold, wanted) in asked.items():
-            free = totals[name] - sum(share.held for share in others(name).values())
-            if (share := Share(max(0, min(hold, free)), wanted)) != mine(name):
-                self.shares[name] = share
-                self.flow.tenants_changed.set()
-                self.inbox.wake()
-        self.shares = {name: share for name, share in self.shares.items() if share != NO_SHARE}

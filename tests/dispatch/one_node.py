@@ -13,7 +13,10 @@ from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.ordering.task_order import OrderTable
-from quorate.cluster.values.formats.envelope import EXPIRES, ORDER, Envelope, encode_envelope, encode_key
+from quorate.cluster.node.permits.account import Account
+from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.values.formats.envelope import COST, EXPIRES, ORDER, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, LogPartition, Opened, Reread, Scanned
 from quorate.cluster.values.log.queues import QueueId
@@ -21,7 +24,7 @@ from quorate.consensus import Outcome
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
-from quorate.executor import Batch
+from quorate.executor import Batch, Limit
 from tests.dispatch.kafka import TOPIC, Partition
 
 PARTITION = LogPartition(TOPIC, 0, 1)
@@ -81,6 +84,16 @@ class State:
     cancelled: int = 0
     held_bytes: dict[str, int] = field(default_factory=dict)
     batches: dict[str, Batch] = field(default_factory=dict)
+    limits_by_handler: dict[str, list[Limit]] = field(default_factory=dict)
+    permits: TaskPermits = field(default_factory=lambda: TaskPermits(Account(PermitsTable())))
+    address: str = "here"
+    are_upgraded: bool = True
+
+    def limits(self, handler: str) -> list[Limit]:
+        return self.limits_by_handler.get(handler, [])
+
+    def may_use_permits(self) -> bool:
+        return self.are_upgraded
 
     def batch(self, handler: str) -> Batch | None:
         return self.batches.get(handler)
@@ -116,8 +129,10 @@ class OneNode:
     def time(self) -> tuple[float, int]:
         return self.now, int(1000 * self.now)
 
-    def submit(self, queue: QueueId, count: int = 1, *, size: int = 1, expires_ms: int = 0, order: int = 0) -> None:
-        options = {name: value for name, value in ((EXPIRES, expires_ms), (ORDER, order)) if value}
+    def submit(
+        self, queue: QueueId, count: int = 1, *, size: int = 1, expires_ms: int = 0, order: int = 0, cost: int = 0
+    ) -> None:
+        options = {name: value for name, value in ((EXPIRES, expires_ms), (ORDER, order), (COST, cost)) if value}
         envelope = Envelope(handler=queue.handler, arguments=bytes(size), submitted_ms=self.time[1], options=options)
         first, value = len(self.log.records), header_of(queue) + encode_envelope(envelope)
         self.append([(encode_key(first + at + 1), value) for at in range(count)])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -21,6 +22,7 @@ from quorate.cluster.values.formats.log_record import header_of, queue_of
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.consensus import Decision, Outcome, operations
 from tests.dispatch.kafka import TOPIC
+from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT
 from tests.dispatch.scenario import GARBAGE, PLAIN, POISON, PURGED, RENAMED
 
 if TYPE_CHECKING:
@@ -46,6 +48,20 @@ class Operator:
 
     def rename(self, _: Node) -> None:
         self._world.rules = replace(self._world.rules, renames={RENAMED: Rename(RENAMED, PLAIN)})
+
+    def raise_limit(self, _: Node) -> None:
+        """Double a named limit, for all tenants or for one."""
+        world, limit = self._world, self._world.chance.choice(LIMITS)
+        subject = f"limit:{limit.name}", world.chance.choice(("", "a")) * (limit.scope == "tenant")
+        world.rules = replace(world.rules, limit_sizes={**world.rules.limit_sizes, subject: 2 * limit.size})
+
+    def pause_tenant(self, node: Node, tenants: Collection[str] = (HELD_TENANT,)) -> None:
+        self._world.rules = replace(self._world.rules, paused_tenants=tenants)
+        if tenants:
+            self._world.after(PATIENCE_S, partial(self.pause_tenant, node, ()))
+
+    def purge_tenant(self, _: Node) -> None:
+        self._world.rules = replace(self._world.rules, purged_tenants={PURGED_TENANT: 2 * self._world.wall_ms})
 
     def look(self) -> None:
         """Now and then, resolve the tasks in doubt by their real effects, and retry the dead ones."""

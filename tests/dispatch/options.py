@@ -13,6 +13,7 @@ from typing import Any
 from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
+from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
 from tests.dispatch.scenario import (
     CLUSTER_FAULTS,
     FAULTS,
@@ -53,6 +54,7 @@ HANDLER_OPTIONS: dict[str, Draw] = {
     "finishes_when_cancelled": _one_of(True),
     "batch": lambda chance: Batch(size=chance.choice((4, 16)), wait_s=chance.choice((0.0, 0.05, 0.5))),
     "has_own_workers": _one_of(True),
+    "limits": lambda chance: chance.sample(LIMITS, chance.randint(1, 2)),
 }
 TASK_OPTIONS: dict[str, Draw] = {
     "priority": _one_of("high", "low"),
@@ -66,10 +68,12 @@ TASK_OPTIONS: dict[str, Draw] = {
     "fails_by": _one_of("crash", "hang", "raise late"),
     "is_stubborn": _one_of(True),
     "unknown": _one_of(0.4, 1.0),
+    "cost": _one_of(3, 9),
+    "tenant": _one_of(HELD_TENANT, PURGED_TENANT),
 }
-ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage")
+ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage", "raise_limit", "pause_tenant", "purge_tenant")
 # The task options that `Submit` has under another name, or that `scenario.draw` already varies.
-ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "tenant": "tenant", "unique": "records"}
+ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "unique": "records"}
 ALSO_DRAWN |= dict.fromkeys(("debounce_key", "max_delay_s"), "Scenario.edits")
 NOT_SIMULATED = {
     **dict.fromkeys(("name", "version", "module"), "it only describes the handler"),
@@ -234,7 +238,7 @@ def poisoned(seed: int) -> Scenario:
 def any_scenario(seed: int) -> Scenario:
     """Return the scenario that the simulation plays for a seed."""
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
-    shapes += recovering, ambushed, bystander
+    shapes += recovering, ambushed, bystander, sharing
     shape = shapes[seed % len(shapes)]
     return shape(seed) if shape in (poisoned, recovering, bystander) else with_edits(shape(seed))
 

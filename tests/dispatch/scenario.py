@@ -56,6 +56,7 @@ class Submit(NamedTuple):
     delay_s: float = 0.0
     when_due: str = "run"
     expires_s: float = 0.0
+    cost: int = 1
 
 
 class Edit(NamedTuple):

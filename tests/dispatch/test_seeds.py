@@ -11,7 +11,7 @@ import pytest
 from quorate.cluster.values.task import TASK_OPTIONS
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Handler
-from tests.dispatch import debouncing_scenarios, options, scenario
+from tests.dispatch import debouncing_scenarios, limits, options, scenario
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
@@ -22,6 +22,7 @@ CASES = (
     *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
     *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
+    *("limit reached", "tenant purged"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )
@@ -30,6 +31,7 @@ CASES = (
 def test_random_scenarios_keep_the_invariants_and_meet_every_case() -> None:
     results = [play_seed(seed) for seed in range(88)]
     results += [play(MUTANTS["overtaken-completes"].scenario(seed)) for seed in range(3)]  # rare among the seeds
+    results.append(play(replace(scenario.trapped("after-effect", "pause", scenario.Submit(scenario.ONCE))(0), nodes=1)))
     assert {result.seed: result.why for result in results if not result.clean} == {}
     checks = sum((result.checks for result in results), Counter[str]())
     assert [case for case in CASES if not checks[case]] == []
@@ -77,6 +79,15 @@ def test_a_run_with_the_latest_arguments_follows_every_debounced_submit() -> Non
     results = [play(debouncing_scenarios.editing(seed)) for seed in range(12)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
     assert all(any(result.checks[case] for result in results) for case in ("burst joined", "doomed burst"))
+
+
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize(
+    "draw", [limits.saturated, limits.expensive_among_cheap, limits.two_scarce_limits, limits.waiting_for_another]
+)
+def test_a_limit_is_used_fully_and_starves_no_task(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
+    result = play(draw(seed))
+    assert result.clean, result.why
 
 
 def test_fifty_nodes_share_the_work_of_six_partitions() -> None:

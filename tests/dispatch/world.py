@@ -15,6 +15,7 @@ from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.ordering import order_upkeep, task_order
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import (
+    COST,
     EXPIRES,
     GUARANTEE,
     ORDER,
@@ -206,6 +207,7 @@ class World:
         expires_ms = submit.expires_s and START_MS + int(1000 * (submit.at_s + submit.delay_s + submit.expires_s))
         tenant = submit.delay_s and submit.tenant
         given = {ORDER: submit.order, GUARANTEE: submit.guarantee, EXPIRES: expires_ms, TENANT: tenant}
+        given[COST] = submit.cost * (submit.cost > 1)
         options = {name: value for name, value in given.items() if value}
         handler, raw_key = PLAIN if submit.handler == GARBAGE else submit.handler, encode_key(key)
         envelope = Envelope(

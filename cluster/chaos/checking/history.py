@@ -36,6 +36,7 @@ class TaskType(enum.Enum):
     DELAYED = "delayed"
     CANCELLED = "cancelled"  # delayed, and cancelled as soon as it is accepted
     LIMITED = "limited"  # under a cluster-wide concurrency limit
+    QUOTA = "quota"  # with a cost and a tenant, under named limits that two handlers share
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
     SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the others pass these tasks to it
     BATCHED = "batched"  # exactly-once, with a batch handler whose calls sometimes fail after their effects
@@ -73,7 +74,7 @@ class Effect:
     """The external effect of one run of a task.
 
     `number` is the submit's sequence number, or a scheduled task's fire time in milliseconds. `began_s` is set only for
-    tasks under the concurrency limit, or with an order key or a debounce key.
+    tasks under a concurrency limit, or with an order key or a debounce key.
     """
 
     number: int
@@ -155,7 +156,7 @@ class History:
         leaks: Descriptions of leaked resources.
         offset_samples: The samples of which tasks a crash would have redelivered, oldest first.
         dead_retries: How many dead tasks were retried.
-        backlog_released_s: When the rate limit of the backlog was cleared.
+        backlog_released_s: When the backlog's rate limit and the named limits were lifted.
     """
 
     accepted: Sequence[AcceptedSubmit]

@@ -13,6 +13,7 @@ from quorate.cluster.chaos.checking import checkers, fan_outs
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.debouncing import find_wrong_debouncing
 from quorate.cluster.chaos.checking.history import History
+from quorate.cluster.chaos.checking.quotas import find_over_quota
 
 
 class Invariant(NamedTuple):
@@ -68,6 +69,7 @@ INVARIANTS: dict[str, Invariant] = {
     "a limit over all nodes holds": Invariant(
         "A cluster-wide concurrency limit is never exceeded", checkers.find_over_limit
     ),
+    "named limits hold": Invariant("Shared and per-tenant named limits are never exceeded", find_over_quota),
     "tasks with one order key run in order": Invariant(
         "Tasks with the same order key run one at a time, in submit order", checkers.find_out_of_order
     ),

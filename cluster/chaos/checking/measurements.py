@@ -45,7 +45,7 @@ def prompt_first_effect_times(history: History) -> dict[int, float]:
     The others sleep before their effect, wait for their subtasks or behind a rate limit, or are debounced.
     """
     late_types = {TaskType.SLOW, TaskType.REMOTE, TaskType.RETRIED, TaskType.BACKLOGGED}
-    late_types |= {TaskType.FAN_OUT, TaskType.DEBOUNCED}
+    late_types |= {TaskType.FAN_OUT, TaskType.DEBOUNCED, TaskType.QUOTA}
     prompt_effects = (effect for effect in history.effects if effect.task_type not in late_types)
     return first_effect_times([*prompt_effects, *history.transfers])
 

@@ -21,6 +21,7 @@ from datetime import datetime
 from pathlib import Path
 
 from quorate.cluster.chaos.checking.history import TaskType, Transfer
+from quorate.cluster.chaos.checking.quotas import SEATS, TOKENS
 from quorate.cluster.chaos.load.bank import connect, transfer
 from quorate.cluster.chaos.load.effects import LINE_CHECK, RETRY, SETTLE_S, has_line, now_s, write_effect
 from quorate.cluster.chaos.load.fan_out import chaos_fan_out as chaos_fan_out  # importing it registers it
@@ -44,6 +45,17 @@ def chaos_limited(effects: str, task_type: str, number: int, work_s: float, cont
     began_s = now_s()
     time.sleep(work_s)
     write_effect(effects, task_type, number, context, f" {began_s:.6f}")
+
+
+@handler(lane="io-short", guarantee="at-least-once", retry=RETRY, limits=[TOKENS, SEATS])
+def chaos_quota(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
+    chaos_limited(effects, task_type, number, work_s, context)
+
+
+@handler(lane="io-long", guarantee="at-least-once", retry=RETRY, limits=[TOKENS, SEATS])
+def chaos_long_quota(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
+    """Like `chaos_quota`, in another lane, so that the limits span handlers and worker pools."""
+    chaos_limited(effects, task_type, number, work_s, context)
 
 
 @handler(lane="io-short", guarantee="at-least-once", retry=RETRY)

@@ -12,9 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.cluster.chaos.checking.history import TaskType
+from quorate.cluster.chaos.checking.quotas import SEATS, TOKENS
 from quorate.cluster.chaos.load.workload import BACKLOG_PER_MINUTE, LIMIT, read_effects
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError
+from quorate.executor.handlers.limit import SIZE_MAX
 
 SCHEDULE = "chaos"
 BACKLOG_LIMIT = "rate:chaos_backlogged"
@@ -29,10 +31,12 @@ def add_limits_and_schedule(client: Client, effects: Path) -> None:
 
 
 def release_backlog(client: Client, deadline: float) -> None:
-    """Clear the backlog's rate limit, retrying until the deadline. On failure, the run reports unfinished tasks."""
+    """Lift the limits that hold backlogs, retrying until the deadline. On failure, the run reports unfinished tasks."""
     while time.monotonic() < deadline:
         with suppress(QuorateError):
             client.clear_limit(BACKLOG_LIMIT)
+            for limit in (TOKENS, SEATS):
+                client.set_limit(f"limit:{limit.name}", SIZE_MAX)
             return
         time.sleep(POLL_S)
 

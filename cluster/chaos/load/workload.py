@@ -12,6 +12,7 @@ import random
 from pathlib import Path
 
 from quorate.cluster.chaos.checking.history import Effect, TaskType
+from quorate.cluster.chaos.checking.quotas import cost_of, tenant_of
 from quorate.cluster.chaos.load.bank import ACCOUNTS
 from quorate.cluster.values.task import NewTask
 from quorate.executor import encode_arguments
@@ -32,6 +33,7 @@ WEIGHTS = {
     TaskType.DELAYED: 10,
     TaskType.CANCELLED: 3,
     TaskType.LIMITED: 5,
+    TaskType.QUOTA: 14,
     TaskType.BACKLOGGED: 4,  # these arrive slightly faster than their rate limit lets them run
     TaskType.SPECIAL: 8,
     TaskType.ORDER_KEY: 8,
@@ -59,6 +61,7 @@ CANCEL_S = 3.0  # the delay of CANCELLED tasks, which are cancelled right after 
 
 LIMIT = 2  # the concurrency limit of LIMITED tasks
 LIMITED_S = 0.1  # their duration
+QUOTA_S = 0.3  # the duration of QUOTA tasks
 
 # ORDER_KEY tasks that have the same `NewTask.order_key` must run one at a time, in submit order.
 ORDER_KEYS = 4  # the number of different order keys
@@ -131,6 +134,10 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
             retried = (str(effects), task_type.value, number, round(rng.uniform(*RETRIED_S), 3))
             fails = {"fails": rng.choice(("before", "after", "never"))}
             return task_type, NewTask(handler="chaos_retried", arguments=encode_arguments(retried, fails))
+        case TaskType.QUOTA:
+            quota = encode_arguments((str(effects), task_type.value, number, QUOTA_S), {})
+            name = rng.choice(("chaos_quota", "chaos_long_quota"))
+            return task_type, NewTask(handler=name, arguments=quota, cost=cost_of(number), tenant=tenant_of(number))
         case TaskType.LIMITED:
             limited = (str(effects), task_type.value, number, LIMITED_S)
             return task_type, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))

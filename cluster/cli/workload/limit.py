@@ -20,14 +20,14 @@ from quorate.cluster.cli.terminal import echo, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.views import ChangeView, LimitsView
+from quorate.cluster.values.views import ChangeView, LimitsView, NamedLimitView
 
 HISTORY_SHOWN = 20
-HandlerOrLaneArgument = Annotated[
+TasksArgument = Annotated[
     str,
     typer.Argument(
-        metavar="handler:NAME|lane:NAME",
-        help="The handler or lane, such as handler:send_mail or lane:io-long.",
+        metavar="handler:NAME|lane:NAME|tenant:ID",
+        help="The handler, lane or tenant, such as handler:send_mail, lane:io-long or tenant:acme.",
         show_default=False,
     ),
 ]
@@ -35,7 +35,8 @@ SubjectArgument = Annotated[
     str,
     typer.Argument(
         metavar="SUBJECT",
-        help="What to limit. total:HANDLER: concurrent tasks in the whole cluster. tenant:HANDLER: concurrent "
+        help="What to limit. limit:NAME: a named limit that handlers declare. limit:NAME/TENANT: its value for one tenant. "
+        "total:HANDLER: concurrent tasks in the whole cluster. tenant:HANDLER: concurrent "
         "tasks per tenant. rate:HANDLER: task starts per minute in the whole cluster. handler:HANDLER or "
         "lane:LANE: concurrent tasks per node. Or one of the per-node settings workers, io-threads, "
         "loop-tasks and max-backlog-s.",
@@ -58,6 +59,8 @@ def list_limits(client: Client, json_output: JsonOption = False) -> None:
         return
     in_force = [*view.numbers, *view.paused, *view.purged]  # `numbers` are the numeric limits
     print_table(_table("active", in_force) if in_force else Table(title="no active limits, pauses or purges"))
+    if view.named:
+        print_table(_named_table(view.named))
     if view.history:
         print_table(_table("recent changes", view.history[-HISTORY_SHOWN:]))
 
@@ -77,7 +80,8 @@ def set_limit(
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)
-    is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:"))
+    _warn_if_undeclared(view, subject)
+    is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:", "limit:"))
     scope = "" if is_cluster_wide else " on every node"
     _print_result(view, f"{subject} is set to {number}" + scope, json_output)
 
@@ -97,29 +101,26 @@ def clear(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Clear a limit, returning to the automatic value or the node's own setting."""
+    """Clear a limit, returning to the automatic value, the declared one or the node's own setting."""
     view = client.clear_limit(subject, who=who)
     _print_result(view, f"the limit on {subject} is cleared", json_output)
 
 
 @with_client
-def pause(
-    client: Client, subject: HandlerOrLaneArgument, who: WhoOption = None, json_output: JsonOption = False
-) -> None:
-    """Pause a handler or lane.
+def pause(client: Client, subject: TasksArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
+    """Pause a handler, lane or tenant.
 
     Running tasks finish. New tasks are still accepted, and wait until `quorate resume`.
     """
     view = client.pause(subject, who=who)
-    _warn_if_unknown(client, subject)
+    if not subject.startswith("tenant:"):  # here it names a tenant, not a handler
+        _warn_if_unknown(client, subject)
     _print_result(view, f"{subject} is paused: its tasks are kept until `quorate resume {subject}`", json_output)
 
 
 @with_client
-def resume(
-    client: Client, subject: HandlerOrLaneArgument, who: WhoOption = None, json_output: JsonOption = False
-) -> None:
-    """Resume a paused handler or lane."""
+def resume(client: Client, subject: TasksArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
+    """Resume a paused handler, lane or tenant."""
     view = client.resume(subject, who=who)
     _print_result(view, f"{subject} is resumed", json_output)
 
@@ -127,12 +128,12 @@ def resume(
 @with_client
 def purge(
     client: Client,
-    subject: HandlerOrLaneArgument,
+    subject: TasksArgument,
     yes: YesOption = False,
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Cancel all tasks of a handler or lane that have not started.
+    """Cancel all tasks of a handler, lane or tenant that have not started.
 
     Tasks submitted afterward are not affected. A purge cannot be undone.
     """
@@ -169,6 +170,16 @@ def _warn_if_unknown(client: Client, subject: str) -> None:
         warn_if_unknown(client, name)
 
 
+def _warn_if_undeclared(view: LimitsView, subject: str) -> None:
+    """Warn if the subject names a limit that no handler declares, or a tenant for a limit of another scope."""
+    name, has_tenant, _ = subject.partition("/")
+    scopes = {each.scope for each in view.named if each.subject == name}
+    if name.startswith("limit:") and not scopes:
+        echo(f"no handler declares {name} now; the value applies when one does", err=True)
+    elif has_tenant and scopes and "tenant" not in scopes:
+        echo(f'{name} does not have scope="tenant", so a value for one tenant has no effect', err=True)
+
+
 def _print_result(view: LimitsView, message: str, json_output: bool) -> None:
     if json_output:
         print_json(asdict(view))
@@ -183,4 +194,13 @@ def _table(title: str, changes: Sequence[ChangeView]) -> Table:
     for change in changes:
         description = change.verb if change.value is None else f"{change.verb} to {change.value}"
         table.add_row(change.subject, description, change.who, local_time(change.at_ms))
+    return table
+
+
+def _named_table(limits: Sequence[NamedLimitView]) -> Table:
+    table = Table("subject", "limit", "used", "handlers", title="named limits")
+    for each in limits:
+        table.add_row(
+            each.subject, each.description, "" if each.used is None else f"{each.used:,}", ", ".join(each.handlers)
+        )
     return table

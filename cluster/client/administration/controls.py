@@ -99,6 +99,7 @@ class ControlMethods(BlockingCalls):
 
         The subjects are:
 
+        - `"limit:NAME"`: A named limit that handlers declare. `"limit:NAME/TENANT"` is its value for one tenant.
         - `"rate:NAME"`: Tasks of a handler that start per minute, in the whole cluster.
         - `"total:NAME"`: Concurrent tasks of a handler, in the whole cluster.
         - `"tenant:NAME"`: Concurrent tasks of a handler per tenant, in the whole cluster.
@@ -135,10 +136,10 @@ class ControlMethods(BlockingCalls):
         return self._change_limit("clear", subject, None, who)
 
     def pause(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Stop starting the tasks of a handler or lane. Running tasks finish, and submits are still accepted.
+        """Stop starting the tasks of a handler, lane or tenant. Running tasks finish, and submits are still accepted.
 
         Args:
-            subject: `"handler:NAME"` or `"lane:NAME"`. `"source:NAME"` disables a handler source, and
+            subject: `"handler:NAME"`, `"lane:NAME"` or `"tenant:ID"`. `"source:NAME"` disables a handler source, and
                 `"node:HOST:PORT"` drains a node.
             who: The name to record for the change. The default is `user@host`.
 
@@ -151,7 +152,7 @@ class ControlMethods(BlockingCalls):
         return self._change_limit("pause", subject, None, who)
 
     def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Resume a paused handler or lane.
+        """Resume a paused handler, lane or tenant.
 
         Args:
             subject: The subject that was passed to `pause`.
@@ -166,10 +167,10 @@ class ControlMethods(BlockingCalls):
         return self._change_limit("resume", subject, None, who)
 
     def purge(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Cancel every task of a handler or lane that was submitted before this call and has not started.
+        """Cancel every task of a handler, lane or tenant that was submitted before this call and has not started.
 
         Args:
-            subject: `"handler:NAME"` or `"lane:NAME"`.
+            subject: `"handler:NAME"`, `"lane:NAME"` or `"tenant:ID"`.
             who: The name to record for the change. The default is `user@host`.
 
         Returns:

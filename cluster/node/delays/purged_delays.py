@@ -22,7 +22,7 @@ from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.ordering.order_upkeep import OrderCursor
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import CancelKind, ClaimState, ConsensusError, KeyService
 
@@ -84,7 +84,8 @@ class PurgedDelays:
             self._history.cancelled([key for key, answer in answers if answer.kind is CancelKind.CANCELLED])
 
     def _is_purged(self, task: Envelope) -> bool:
-        return self._rules.is_purged(task.handler, self._labels.lane_for(task.handler, task.kind), task.submitted_ms)
+        lane = self._labels.lane_for(task.handler, task.kind)
+        return self._rules.is_purged(task.handler, lane, task.submitted_ms, tenant_of(task.options))
 
     def _next_retrying_heads(self) -> list[int]:
         heads = [key for key in self._cursor.next_blocking_keys(self._ledger.executed) if key not in self._spared]

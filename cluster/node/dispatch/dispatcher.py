@@ -156,6 +156,10 @@ class Dispatcher:
         if tenants is not None and queue.tenant in tenants.used_s:
             tenants.used_s[queue.tenant] += extra_s
 
+    def charge(self, queue: QueueId, work_s: float) -> None:
+        """Charge a tenant for a task that was taken outside of `run`."""
+        self._tenants.setdefault((queue.handler, queue.priority), _WorkerTime()).charge(queue.tenant, work_s)
+
     def run(self, slots: Slots, may_run: Callable[[QueueId], bool], take: Callable[[QueueId, int], int]) -> None:
         """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many.
 

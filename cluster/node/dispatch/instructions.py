@@ -16,11 +16,12 @@ from typing import Any, NamedTuple, Protocol
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim, SessionView
-from quorate.executor import Batch
+from quorate.executor import Batch, Limit
 
 # Identifies one period of owning a partition, or one batch of tasks that another node has lent to this node.
 AssignmentId = tuple[Source, int]
@@ -77,6 +78,13 @@ class Propose(NamedTuple):
     command: list[Any]
 
 
+class RequestPermits(NamedTuple):
+    """Propose a command to the permits table, and pass its answer to `TaskQueues.permits_answered`."""
+
+    number: int
+    command: list[Any]
+
+
 class TierResult(NamedTuple):
     """Tell the consumer of a delay topic what happened to the tasks that it passed to `TaskQueues.offer_due`.
 
@@ -103,7 +111,9 @@ class Vanished(NamedTuple):
     tasks: int
 
 
-Instruction = Deliver | Discard | Copy | Revoke | Send | Propose | TierResult | Vanished | Reread | Progress
+Instruction = (
+    Deliver | Discard | Copy | Revoke | Send | Propose | RequestPermits | TierResult | Vanished | Reread | Progress
+)
 
 
 class Ledger(Protocol):
@@ -168,6 +178,13 @@ class NodeState(Protocol):
         """The table of the tasks that must run one after another."""
 
     @property
+    def address(self) -> str:
+        """The address by which the other nodes know this one."""
+
+    @property
+    def permits(self) -> TaskPermits: ...
+
+    @property
     def in_flight(self) -> Container[int]:
         """The keys of the tasks that were delivered here, until they finish or are returned to their queue."""
 
@@ -177,6 +194,12 @@ class NodeState(Protocol):
 
     def batch(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option, if this node has the handler."""
+
+    def limits(self, handler: str) -> Sequence[Limit]:
+        """Return the handler's `limits` option, or nothing if this node does not have the handler."""
+
+    def may_use_permits(self) -> bool:
+        """Return False while the cluster has nodes that are too old for the permits table."""
 
     def keys_from(self, assignment_id: AssignmentId) -> Collection[int]:
         """Return the keys in flight that came from this partition or borrowed batch."""

@@ -65,15 +65,16 @@ class Lender:
     """Offers this node's waiting tasks, and tracks each loan until its tasks are finished or taken back.
 
     Tasks finish in two steps. `receive` notes those that a `Settle` message reports as finished. The periodic `settle`
-    method later removes them from the index. The queues in `filling` wait for a batch to fill, and are not offered.
+    method later removes them from the index. The queues in `withheld` are not offered, because they
+    wait for a batch to fill or for a tenant's limit.
 
     Attributes:
         keys: For each key that is currently lent, the number of its Kafka records in open loans. A task can have
             several records.
     """
 
-    def __init__(self, index: Index, ledger: Ledger, node: NodeState, filling: Container[QueueId]) -> None:
-        self._index, self._ledger, self._node, self._filling = index, ledger, node, filling
+    def __init__(self, index: Index, ledger: Ledger, node: NodeState, *withheld: Container[QueueId]) -> None:
+        self._index, self._ledger, self._node, self._withheld = index, ledger, node, withheld
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
         self.keys: Counter[int] = Counter()
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
@@ -199,6 +200,8 @@ class Lender:
     def _take_back(self, open_loan: _OpenLoan, keys: dict[int, int]) -> None:
         """Put lent tasks (`keys`, by offset) back in their queue. They need a claim, as they may have been started."""
         self._index.give_back(open_loan.origin, list(keys), must_claim=True)
+        if keys and (subqueue := self._index.subqueue(open_loan.origin)) is not None:
+            self._index.to_prefetch.add(subqueue)  # or the next loan would overtake them
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:
@@ -219,7 +222,8 @@ class Lender:
         bytes_left = OFFERS_BYTES_MAX
         for handler_and_priority, group in list(groups.items()):
             for queue in list(islice(group, OFFERS_PER_HANDLER)):
-                is_excluded = queue == UNREADABLE or self._node.is_paused(queue) or queue in self._filling
+                is_withheld = any(queue in each for each in self._withheld)
+                is_excluded = queue == UNREADABLE or self._node.is_paused(queue) or is_withheld
                 task_count = 0 if is_excluded else self._index.waiting_in(queue)
                 if task_count:
                     found[queue] = task_count

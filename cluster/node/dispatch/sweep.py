@@ -41,6 +41,7 @@ from quorate.cluster.values.formats.envelope import decode_envelope, decode_key,
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.legacy_topics import is_legacy
 from quorate.cluster.values.log.log_events import Fetched
+from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords
 from quorate.consensus import Claim, ClaimState, Outcome
 
@@ -104,8 +105,8 @@ class Sweep:
     def plan(self, now: float, wall_ms: int) -> None:
         """Start a pass over each partition that needs one."""
         rules, old_rules = self._node.rules, self._rules
-        # When an operator has purged a handler or a lane (cost class), every task must be examined again.
-        if (rules.purged_handlers, rules.purged_lanes) != (old_rules.purged_handlers, old_rules.purged_lanes):
+        # When an operator has purged something, every task must be examined again.
+        if rules.purges != old_rules.purges:
             for current in self._passes.values():
                 self._return_purged(current, current.offsets)
             self._passes.clear()
@@ -155,7 +156,8 @@ class Sweep:
         Each record is still read later, because marking its task as cancelled needs its key.
         """
         queue = subqueue.origin.queue
-        if len(offsets) <= NEWEST_KEPT or not self._rules.is_purged(queue.handler, queue.lane, subqueue.since_ms):
+        is_purged = self._rules.is_purged(queue.handler, queue.lane, subqueue.since_ms, queue.tenant)
+        if len(offsets) <= NEWEST_KEPT or not is_purged:
             return BitMap64()
         offsets.remove_range(offsets[len(offsets) - NEWEST_KEPT], offsets.max() + 1)
         taken = self._index.take_waiting(subqueue, offsets)
@@ -279,7 +281,7 @@ class Sweep:
             return True
 
         # For a purge, each task needs to be examined only once, so sweep only if some are still unseen.
-        may_be_purged = not self._rules.is_plain(queue.handler)  # the handler or some lane has a purge
+        may_be_purged = not self._rules.is_plain(queue.handler, queue.tenant)
         return may_be_purged and subqueue.swept_below <= subqueue.open.max()
 
     def _visit_subqueue(
@@ -302,7 +304,7 @@ class Sweep:
             elif not key or key in blocked or self._is_busy(key):
                 action = _KEEP
             else:
-                action = self._action_for(subqueue, group.values[position], claims.get(key), wall_ms)
+                action = self._action_for(group.queue, group.values[position], claims.get(key), wall_ms)
             stays_in_place = action == _KEEP and group.offsets[position] >= copy_below
             if not stays_in_place:
                 by_action.setdefault(action, []).append(position)
@@ -346,14 +348,13 @@ class Sweep:
         self.counters["parked_cancelled"] += len(offsets)
         return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
 
-    def _action_for(self, subqueue: Subqueue, value: bytes, claim: Claim | None, wall_ms: int) -> str:
+    def _action_for(self, queue: QueueId, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, `_RENAME` or `_KEEP`."""
-        queue = subqueue.origin.queue
         try:
             envelope = decode_envelope(value)
         except RecordError:
             return _KEEP
-        if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms):
+        if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms, queue.tenant):
             return Outcome.CANCELLED
         # Discard an expired task only if it never started: it has no claim, and no failed attempt (`after` is 0). For
         # any other task, expiry counts as a failure, which is recorded when the task is dispatched.

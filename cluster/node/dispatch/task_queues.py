@@ -18,12 +18,15 @@ therefore looks up the task's key (its ID) in the *ledger*, the state that Raft 
 - If the task is running elsewhere or awaits an operator's decision, the record is held outside its queue. The counters
   call such a record "parked".
 - Otherwise the record is admitted.
+
+A task with named limits must get a permit from the ledger before that (`limiting.py`).
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import assert_never
 
@@ -40,19 +43,22 @@ from quorate.cluster.node.dispatch.instructions import (
     Instruction,
     Ledger,
     NodeState,
+    RequestPermits,
     Revoke,
     Slots,
     TierResult,
 )
 from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
+from quorate.cluster.node.dispatch.limiting import Limiting
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
 from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.dispatch.upkeep import Upkeep
-from quorate.cluster.node.limits.tenant_limits import TenantLimits
+from quorate.cluster.node.permits.account import Take
 from quorate.cluster.values.formats.envelope import keys_or_zeros
+from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
@@ -83,8 +89,6 @@ class TaskQueues:
 
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
-        tenants: The per-tenant concurrency limits. The nodes divide each limit among themselves, and the caller obtains
-            this node's share from the ledger.
         counters: Event counts by name.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
     """
@@ -96,7 +100,8 @@ class TaskQueues:
         self._held = HeldRecords(ledger)  # the records that `_admit` holds outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
         self._filling = Filling(self._index, self._borrower, node)  # the batches that wait for more tasks
-        self._lender = Lender(self._index, ledger, node, self._filling)  # the loans to other nodes
+        self._limiting = Limiting(self._index, self._borrower, ledger, node)  # the queues that wait for a limit
+        self._lender = Lender(self._index, ledger, node, self._filling, self._limiting)  # the loans to other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
@@ -106,11 +111,10 @@ class TaskQueues:
         self._rereads = Rereads(self._index, self._sweep)
         # Reports the offsets to commit, hands partitions over, and builds `summary`.
         self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
-        self.tenants = TenantLimits()
         self.summary = IndexSummary()
         self.counters = self._sweep.counters
         self.open_offsets = self._index.open_offsets
-        self._rules = node.rules  # the operators' pauses, purges, renames and tenant limits
+        self._rules = node.rules  # the operators' pauses, purges, renames and limits
         self._session = ledger.session  # the node's leased membership in the ledger
         self._next_review_s = 0.0
         self._in_flight: Counter[str] = Counter()  # by handler
@@ -121,7 +125,12 @@ class TaskQueues:
 
     def waiting(self) -> Counter[tuple[str, str]]:
         """Return how many tasks wait here or could be borrowed, by handler and *kind*, a category of its tasks."""
-        return self._index.waiting + self._borrower.offered()
+        return self._limiting.startable(self._index.waiting + self._borrower.offered())
+
+    @property
+    def waits_for_limits(self) -> bool:
+        """Whether a change in the permits table may let a task start. Any thread may read this."""
+        return bool(self._limiting.waiters)
 
     @property
     def is_handing_over(self) -> bool:
@@ -131,15 +140,17 @@ class TaskQueues:
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
         # Each `woken` is an ordered set (a dict) of queues that may have become able to run. `_wake` empties them.
-        return bool(self._dispatcher or self._index.woken or self._borrower.woken or self.tenants.woken)
+        woken = self._index.woken or self._borrower.woken or self._limiting.woken
+        return bool(self._dispatcher or woken or self._limiting.waiters)
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
         """Return how long the caller may sleep before it calls `turn` again, if no event arrives."""
-        if may_dispatch and (self._index.woken or self.tenants.woken):
+        if may_dispatch and (self._index.woken or self._limiting.woken):
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
-        due_times = self._lender.next_offer_s, self._held.next_poll_s, self._ordering.next_poll_s, self._filling.next_s
+        polls = self._held.next_poll_s, self._ordering.next_poll_s, self._limiting.waiters.next_poll_s
+        due_times = self._lender.next_offer_s, self._filling.next_s, *polls
         return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
     def handle_log_event(
@@ -194,7 +205,7 @@ class TaskQueues:
         The others are returned in a `TierResult`, and go to the task topic.
         """
         queue, count = records.origin.queue, 0
-        must_wait = self._is_restricted(queue) or self._filling.applies_to(queue)
+        must_wait = queue.ordered or self._limiting.applies_to(queue) or self._filling.applies_to(queue)
         if slots is not None and self._may_run(queue) and not must_wait:
             count = slots.room(queue.handler, queue.kind)
         if records.offsets[count:]:
@@ -205,7 +216,7 @@ class TaskQueues:
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are finished."""
-        self._count_in_flight(origin.queue, -len(offsets))
+        self._leave_flight(origin, offsets)
         self._settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
             self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
@@ -213,9 +224,16 @@ class TaskQueues:
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are to be dispatched again."""
-        self._count_in_flight(origin.queue, -len(offsets))
+        self._leave_flight(origin, offsets)
         self.counters["parked_again"] += len(offsets)
         self._settle(origin, offsets, is_finished=False)
+        return self._take_instructions()
+
+    def permits_answered(self, number: int, granted: Sequence[int] | None, now: float) -> list[Instruction]:
+        """Handle the answer to a `RequestPermits`, or None if it has failed."""
+        self._now = now
+        for take, count in self._limiting.account.answered(number, granted, now):
+            self._start_granted(take, count)
         return self._take_instructions()
 
     def needs_copy(self, copy: Copy, position: int) -> bool:
@@ -248,16 +266,16 @@ class TaskQueues:
         """Deliver or ask to borrow tasks to fill the free slots, with bodies of about `bytes_max` bytes at most."""
         self._now, self._wall_ms, self._bytes_left, self._bytes_taken = now, wall_ms, bytes_max, {}
         self._refresh_rules()
-        self._wake()
         # Keep slots free for tasks that are on their way: requested loans, loans whose bodies are being read, and
-        # tenants that wait for their share of a limit.
+        # requested permits.
         for _, ask, _ in self._borrower.asks.values():
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
-        for records in self._rereads.loans():
+        for records in (*self._rereads.loans(), *(take.records for take in self._limiting.account.takes())):
             slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
-        for handler, kind in self.tenants.slots_to_reserve(now):
-            slots.reserve(handler, kind, 1)
-        self._dispatcher.run(slots, self._may_dispatch, partial(self._take, slots))
+        if self._limiting.waiters:
+            self._limiting.serve(partial(self._take_in_turn, slots), now, wall_ms)
+        self._wake()
+        self._dispatcher.run(slots, self._may_dispatch, self._take)
         # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
         if (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
@@ -279,11 +297,14 @@ class TaskQueues:
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
         self._filling.poll(now)
+        self._limiting.waiters.poll(now, wall_ms)
         for ask in self._borrower.expire(now):
             self._count_in_flight(ask.queue, -ask.tasks)
         self._lender.settle(now)
         if now >= self._next_review_s:
             self._review_queues(is_connected=is_connected)
+        if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
+            out.append(RequestPermits(*request))
         out += self._upkeep.progress(now)
         out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
         out += self._borrower.report(now)
@@ -293,23 +314,26 @@ class TaskQueues:
     def _refresh_rules(self) -> None:
         if self._node.rules is not self._rules:
             self._rules, self._next_review_s = self._node.rules, self._now
-            self.tenants.wake_all()
+        if (session := self._ledger.session or 0) != self._limiting.account.session:
+            for take in self._limiting.open_session(session):
+                self._put_back(take.records, 0)
 
     def _review_queues(self, *, is_connected: bool) -> None:
         """Remove empty queues from the dispatcher, plan the sweeps and update `summary`."""
+        self._limiting.review()
         self._wake()
-        self._dispatcher.prune(lambda queue: self._index.waiting_in(queue) > 0 or self._borrower.offered_in(queue) > 0)
+        self._dispatcher.prune(self._limiting.has_tasks)
         self._filling.prune()
         if is_connected:
             self._sweep.plan(self._now, self._wall_ms)
-        self.summary = self._upkeep.summary()
+        self.summary = replace(self._upkeep.summary(), limited=self._limiting.counts)
         self.counters["parked_waiting"] = sum(count.held for count in self.summary.counts)
         queue_count = sum(count.queues for count in self.summary.counts)
         self._next_review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * queue_count
 
     def _wake(self) -> None:
         """Tell the dispatcher about the queues that may have become able to run."""
-        for woken in (self._index.woken, self._borrower.woken, self.tenants.woken):
+        for woken in (self._index.woken, self._borrower.woken, self._limiting.woken):
             for queue in woken:
                 if queue.tenant != OVERFLOW:
                     self._dispatcher.wake(queue)
@@ -320,41 +344,35 @@ class TaskQueues:
         return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
 
     def _may_dispatch(self, queue: QueueId) -> bool:
-        return self._bytes_allowed(queue.handler) > 0 and self._may_run(queue)
+        if queue.tenant in self._rules.paused_tenants:
+            return True  # the answer is used for all tenants of the handler, so `_take` must set this one aside
+        return self._bytes_allowed(queue.handler) > 0 and self._may_run(queue) and not self._limiting.is_blocked(queue)
 
     def _bytes_allowed(self, handler: str) -> int:
         """Return how many more bytes of bodies a handler may take. It must leave as many free as it has in flight."""
         held_bytes = self._node.held_bytes.get(handler, 0) + self._bytes_taken.get(handler, 0)
         return (self._bytes_left - held_bytes + 1) // 2
 
-    def _is_restricted(self, queue: QueueId) -> bool:
-        """Return whether the queue's tasks must run in order, or count toward a tenant's limit.
-
-        If such a task kept running on a node that was cut off, another node could start the next one too early. So
-        the node must first *claim* the task in the ledger, and it stops its claimed tasks if it loses its lease.
-        """
-        return queue.ordered or (bool(queue.tenant) and queue.handler in self._rules.tenants)
-
-    def _take(self, slots: Slots, queue: QueueId, count: int) -> int:
+    def _take(self, queue: QueueId, count: int) -> int:
         """Start or ask to borrow up to `count` tasks of a queue. Return how many, or 0 if it has none for now."""
         count = self._filling.allow(queue, count, self._now, self._wall_ms)
-        taken = count and self._take_within_tenant_limit(slots, queue, count)
+        count = count and self._limiting.allow(queue, count, self._now, self._wall_ms)
+        taken = count and self._take_or_borrow(queue, count)
         self._filling.took(queue, taken)
         return taken
 
-    def _take_within_tenant_limit(self, slots: Slots, queue: QueueId, count: int) -> int:
-        tenant_limit = self._rules.tenants.get(queue.handler, 0) if queue.tenant else 0
-        if tenant_limit:
-            handler_kind = queue.handler, queue.kind
-            was_reserved = handler_kind in self.tenants.slots_to_reserve(self._now)
-            count = min(count, self.tenants.capacity(queue, tenant_limit, self._now))
-            if not count:
-                self._index.note_turn(queue)
-                # The call to `capacity` may have requested a share of the tenant's limit for this node. Keep a slot
-                # free until the share is granted, unless one is already reserved.
-                if not was_reserved and handler_kind in self.tenants.slots_to_reserve(self._now):
-                    slots.reserve(queue.handler, queue.kind, 1)
-                return 0
+    def _take_in_turn(self, slots: Slots, queue: QueueId) -> bool | None:
+        """Take the task for which a limit has become available. See `Limiting.serve`."""
+        handler, kind = queue.handler, queue.kind
+        if slots.room(handler, kind) <= 0 or self._bytes_allowed(handler) <= 0:
+            return None
+        if not (self._may_run(queue) and self._take(queue, 1)):
+            return False
+        slots.reserve(handler, kind, 1)
+        self._dispatcher.charge(queue, slots.mean_s(handler, kind))
+        return True
+
+    def _take_or_borrow(self, queue: QueueId, count: int) -> int:
         taken = self._take_local(queue, count)
         if taken or self._index.waiting_in(queue):  # local tasks go first, even if their bodies are still being read
             return taken
@@ -362,8 +380,6 @@ class TaskQueues:
             taken, message = request
             self._count_in_flight(queue, taken)
             self._out.append(message)
-        elif tenant_limit:
-            self.tenants.mark_empty(queue)
         return taken
 
     def _take_local(self, queue: QueueId, count: int) -> int:
@@ -383,15 +399,55 @@ class TaskQueues:
         return started
 
     def _start(self, records: RawRecords) -> int:
-        """Deliver the records that pass `_admit`, and return how many."""
+        """Deliver records or request their permits. Return for how many that was possible."""
+        if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
+            return len(self._deliver(records, must_claim=False))
+        count = self._limiting.request(records, self._now, self._wall_ms)
+        self._put_back(records, count)
+        return count
+
+    def _start_granted(self, take: Take, granted: int) -> None:
+        """Deliver the first `granted` tasks of a request with their permits, and refund those that cannot start."""
+        records, origin, permits = take.records, take.records.origin, self._node.permits
+        partition = self._index.partitions.get(origin.assignment)
+        is_ours = origin.source is Source.LOAN or (partition is not None and not partition.is_leaving)
+        count = granted if is_ours and self._may_run(origin.queue) else 0
+        self._put_back(records, count)
+        keys = keys_or_zeros(records.keys[:count])
+        busy = {at for at, key in enumerate(keys) if key in self._node.in_flight or key in permits}
+        self._hold(origin, [(keys[at], records.offsets[at]) for at in sorted(busy)])
+        free = records.only([at for at in range(count) if at not in busy])
+        delivered = set(self._deliver(free, must_claim=any(not need.limit.per for need in take.needs)))
+        for at, offset in enumerate(records.offsets[:granted]):
+            if offset in delivered:
+                permits.issue(origin, offset, keys[at], take.costs[at], take.needs)
+            else:
+                permits.refund(take.costs[at], take.needs)
+
+    def _put_back(self, records: RawRecords, first: int) -> None:
+        """Let the records from position `first` on wait again, in the index or on the node that lent them."""
+        origin, offsets = records.origin, records.offsets[first:]
+        if origin.source is not Source.INDEX:
+            self._settle(origin, offsets, is_finished=False)
+        elif offsets:
+            group = RecordGroup(origin.queue, offsets, records.keys[first:], records.values[first:])
+            self._index.restore(origin, group, self._now)
+
+    def _deliver(self, records: RawRecords, *, must_claim: bool) -> Sequence[int]:
+        """Deliver the records that pass `_admit`, and return their offsets.
+
+        If a task that must run in order or under a concurrency limit kept running on a node that was cut off, another
+        node could start the next one too early. So it is *claimed*, and a node stops its claimed tasks if it loses its
+        lease.
+        """
         records, _, claims = self._admit(records, is_lending=False)
         queue = records.origin.queue
         if records.offsets:
-            if self._is_restricted(queue):
+            if must_claim or queue.ordered:
                 records = records._replace(must_claim=True)
             self._count_in_flight(queue, len(records.offsets))
             self._out.append(Deliver(records, claims))
-        return len(records.offsets)
+        return records.offsets
 
     def _admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
         """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims.
@@ -480,6 +536,8 @@ class TaskQueues:
         elif loan.offsets:
             self._count_in_flight(ask.queue, len(loan.offsets))
             self._out.append(self._rereads.for_loan(records))
+        else:
+            self._limiting.found_empty(ask.queue)
 
     def _handle_fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
         """Pass records that were read again to whatever asked for them."""
@@ -518,12 +576,15 @@ class TaskQueues:
             self.counters["borrowed"] += self._start(records._replace(values=values).only(positions))
 
     def _count_in_flight(self, queue: QueueId, change: int) -> None:
-        """Adjust the number of tasks in flight for the queue's handler and tenant."""
+        """Adjust the number of tasks in flight for the queue's handler."""
         self._in_flight[queue.handler] += change
         if not self._in_flight[queue.handler]:
             del self._in_flight[queue.handler]
-        if queue.tenant and queue.tenant != OVERFLOW:
-            self.tenants.add_running(queue, change)
+
+    def _leave_flight(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
+        self._count_in_flight(origin.queue, -len(offsets))
+        if self._node.permits:
+            self._node.permits.settled(origin, offsets)
 
     def _is_busy(self, key: int) -> bool:
         """Return whether the task is in flight on this node or lent to another."""

@@ -23,7 +23,10 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Protocol, assert_never
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from typing import Any, Protocol, assert_never
 
 from pyroaring import BitMap64
 
@@ -36,23 +39,24 @@ from quorate.cluster.node.dispatch.instructions import (
     Discard,
     Instruction,
     Propose,
+    RequestPermits,
     Revoke,
     Send,
     TierResult,
     Vanished,
 )
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
-from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, Signal
+from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, PermitsAnswer, Running, Signal
 from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.instructions import Complete
-from quorate.cluster.node.limits.tenant_limits import TenantLimits, TenantShares
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
+from quorate.executor import ExecutorError, Outcome, Status
 
 TICK_S = 0.05  # the longest sleep between turns while tasks are waiting or in flight
 IDLE_TICK_S = 0.25  # the longest sleep otherwise
@@ -65,6 +69,8 @@ COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
 )
+
+NEVER_STARTED = (Status.RETURNED, Status.EXPIRED, Status.UNKNOWN_HANDLER)
 
 _log = logging.getLogger(__name__)
 
@@ -92,7 +98,6 @@ class FlowThread:
             tasks are still lent to other nodes.
         waiting: How many tasks this node could start if it had the capacity, by handler and kind (a named subset of a
             handler's tasks). This decides the size of its worker pools, and its share of each cluster-wide limit.
-        tenants_changed: Set when this node's shares of per-tenant limits should be updated with `allot_tenants`.
     """
 
     def __init__(
@@ -123,7 +128,8 @@ class FlowThread:
         self.lose_ledger = tasks.life.lose_ledger  # notes that the task IDs below a limit came from a lost ledger
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
-        self.tenants_changed = threading.Event()
+        self._permits = tasks.state.permits
+        context.permits.on_change = lambda: inbox.wake() if self._queues.waits_for_limits else None
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
         self._next_publish_at = self._waiters_expected_until = 0.0  # monotonic times
@@ -160,14 +166,6 @@ class FlowThread:
     def revoked(self, origin: RecordOrigin) -> None:
         """Withdraw the tasks that `offer_due` offered from `origin`: start no more, and claim the running ones."""
         self._inbox.put(origin)
-
-    def allot_tenants(self, allot: Callable[[TenantLimits], TenantShares]) -> TenantShares:
-        """Let `allot` update this node's shares of per-tenant limits between two turns, and return its result."""
-        with self._turn_lock:
-            allotted = allot(self._queues.tenants)
-            if self._queues.tenants.woken:  # a tenant that was blocked may now start tasks
-                self._inbox.wake()
-        return allotted
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
         """Return the offsets of the unfinished tasks of a handler and tenant, by partition.
@@ -224,6 +222,9 @@ class FlowThread:
         tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over)
         self._report_settled(now)  # dispatching and `tasks.turn` may have settled more records
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
+        if self._permits and self._permits.is_look_due(now):
+            with suppress(ExecutorError):  # the units stay held until the next look, or until the runs end
+                self._context.executor.report_running(lambda running: self._inbox.put(Running(running)))
         self._publish(now)
 
     def _may_start(self) -> bool:
@@ -235,10 +236,18 @@ class FlowThread:
         match item:
             case DoneKeys(keys=keys, run_s=run_s):  # tasks that returned None
                 self._charge_tenants(run_s.items())
+                if self._permits:
+                    self._permits.ran(((key, run_s.get(key, 0.0)) for key in keys), wall_ms)
                 tasks.done(keys, run_s, now)
             case list():  # outcomes from the executor
                 self._charge_tenants((one.key, one.wall_s) for one in item if one.wall_s)
+                if self._permits:
+                    self._permits.ran(((one.key, one.wall_s) for one in item if _may_have_started(one)), wall_ms)
                 tasks.ended(item, now)
+            case Running(tasks=running):
+                self._permits.running(running, wall_ms)
+            case PermitsAnswer(number=number, granted=granted):
+                self._execute(queues.permits_answered(number, granted, now), now)
             case Signal():  # any other signal only wakes the thread
                 if item is Signal.STOP:
                     tasks.stopping(now)
@@ -287,6 +296,8 @@ class FlowThread:
                     self._context.ledger.send(peer, data)
                 case Propose(command=command):  # a command for the ledger, whose result is not needed
                     self._context.ledger.command_future(command)
+                case RequestPermits(number=number, command=command):
+                    self._context.ledger.command_future(command).add_done_callback(partial(self._answered, number))
                 case Progress():  # how far a partition is finished, to be stored in Kafka
                     self._scanner.save(instruction)
                 case Reread():  # read records from Kafka again
@@ -312,11 +323,12 @@ class FlowThread:
                 case _:
                     assert_never(instruction)
 
+    def _answered(self, number: int, future: Future[Any]) -> None:
+        has_failed = future.cancelled() or future.exception() is not None
+        self._inbox.put(PermitsAnswer(number, None if has_failed else future.result()))
+
     def _publish(self, now: float) -> None:
         """Update the attributes that other threads read."""
-        if self._queues.tenants.has_demand_changed:
-            self._queues.tenants.has_demand_changed = False
-            self.tenants_changed.set()
         if now >= self._next_publish_at:
             self._next_publish_at = now + TICK_S
             waiting = self._tasks.waiting()
@@ -333,3 +345,8 @@ class FlowThread:
             # Bound the memory for queued records: submits are refused above `INDEX_BYTES_MAX`, and this flag pauses
             # the scanner at twice that size.
             self._inbox.is_index_full = self.summary.index_bytes > 2 * INDEX_BYTES_MAX
+
+
+def _may_have_started(outcome: Outcome) -> bool:
+    """Return whether the outcome is that of a run, not of a check, and the handler may have been called."""
+    return outcome.checked is None and outcome.status not in NEVER_STARTED

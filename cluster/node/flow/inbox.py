@@ -19,6 +19,7 @@ from typing import NamedTuple
 from quorate.cluster.values.log.log_events import LogEvent, Scanned
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Outcome
+from quorate.executor.stats import RunningTask
 
 ITEMS_MAX = 1000  # per call of `take`
 SCANS_MAX = 24  # the log scanner pauses while this many of its batches are in the inbox
@@ -41,6 +42,17 @@ class PeerMessage(NamedTuple):
     data: bytes
 
 
+class PermitsAnswer(NamedTuple):
+    """The ledger's answer to the request for permits with this number, or None if the request has failed."""
+
+    number: int
+    granted: list[int] | None
+
+
+class Running(NamedTuple):
+    tasks: list[RunningTask]
+
+
 Item = (
     LogEvent  # from the log scanner, such as `Scanned`
     | PeerMessage  # from another node
@@ -48,6 +60,8 @@ Item = (
     | RecordOrigin  # withdraws the due tasks that were offered from this partition: start no more of them
     | list[Outcome]  # from the executor
     | DoneKeys  # from the executor
+    | Running  # from the executor, on request
+    | PermitsAnswer
     | Signal
 )
 

@@ -8,7 +8,7 @@ A task is *in flight* from when it is dispatched until it is finished or returne
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
@@ -20,10 +20,13 @@ from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.permits.account import Account
+from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService
-from quorate.executor import Batch, Executor
+from quorate.executor import Batch, Executor, Limit
 from quorate.executor.handlers.parameters import misfit
 
 
@@ -38,6 +41,7 @@ class FlowContext:
         others: The latest status of the other nodes, and the handlers that they have.
         cancels: The pending cancellations.
         orders: The order of tasks that share an order key, and therefore run one at a time.
+        permits: The usage of the named limits.
     """
 
     settings: NodeSettings
@@ -48,6 +52,7 @@ class FlowContext:
     others: OtherNodes
     cancels: CancelsTable
     orders: OrderTable
+    permits: PermitsTable
 
 
 class LiveNodeState:
@@ -57,6 +62,7 @@ class LiveNodeState:
         self._context, self._handlers = context, context.executor.handlers
         self.in_flight, self.orders = life, context.orders
         self.held_bytes: Mapping[str, int] = life.held_bytes
+        self.address, self.permits = context.settings.listen, TaskPermits(Account(context.permits))
 
     @property
     def rules(self) -> OperatorRules:
@@ -73,14 +79,23 @@ class LiveNodeState:
         declared = self._handlers.get(handler)
         return None if declared is None else declared.batch
 
+    def limits(self, handler: str) -> Sequence[Limit]:
+        """Return the handler's `limits` option, if this node has the handler."""
+        declared = self._handlers.get(handler)
+        return () if declared is None else declared.limits
+
+    def may_use_permits(self) -> bool:
+        """Return False while the first command for the permits table would shut out an older node."""
+        return not self._context.permits.is_unused or self._context.others.are_upgraded
+
     def peers(self) -> Collection[str]:
         """Return the addresses of the nodes that this node is connected to."""
         return self._context.ledger.linked()
 
     def is_paused(self, queue: QueueId) -> bool:
-        """Return whether an operator has paused the queue's handler or its lane."""
+        """Return whether an operator has paused the queue's handler, lane or tenant."""
         rules = self.rules
-        if queue.handler in rules.paused:
+        if queue.handler in rules.paused or queue.tenant in rules.paused_tenants:
             return True
         return (
             bool(rules.paused_lanes)

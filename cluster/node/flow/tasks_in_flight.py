@@ -169,11 +169,14 @@ class TasksInFlight:
     def _offer(self, now: float) -> None:
         """Offer the ready tasks to the executor.
 
-        Cancelled tasks are not offered, and neither is any task while the node stops. They are treated as if the
-        executor had returned them without running them.
+        Cancelled tasks are not offered, nor those whose permit has lapsed, nor any while the node stops. They are
+        treated as if the executor had returned them without running them.
         """
         driver = self._driver
         runs, returned = self._cancels.split_cancelled(self._pending + driver.unclaimed_runs + driver.runs)
+        if runs and (permits := self.state.permits):
+            returned += [task for task in runs if not permits.may_start(task)]
+            runs = list(filter(permits.may_start, runs))
         may_include_claimed_tasks = bool(self._pending or driver.runs)
         self._pending, driver.unclaimed_runs, driver.runs = [], [], []
         if may_include_claimed_tasks and not self.is_stopping:  # only claimed tasks have checks

@@ -88,9 +88,9 @@ class RecordClassifier:
 
     def _may_be_purged(self, records: RawRecords, columns: Columns) -> bool:
         queue, rules = records.origin.queue, self._rules()
-        if rules.is_plain(queue.handler):  # no purge applies to the handler
+        if rules.is_plain(queue.handler, queue.tenant):
             return False
-        return rules.is_purged(queue.handler, queue.lane, min(columns.submitted_ms))
+        return rules.is_purged(queue.handler, queue.lane, min(columns.submitted_ms), queue.tenant)
 
     def _classify_individually(
         self, records: RawRecords, claims: Mapping[int, Claim], disposal_of_all: Disposal | None
@@ -106,7 +106,7 @@ class RecordClassifier:
                 undecodable.append(Undecodable(raw_key, value, str(error), origin, offset))
                 continue
             options, disposal = envelope.options, disposal_of_all
-            if rules.is_purged(envelope.handler, origin.queue.lane, envelope.submitted_ms):
+            if rules.is_purged(envelope.handler, origin.queue.lane, envelope.submitted_ms, origin.queue.tenant):
                 disposal = PURGED
             try:
                 terms = self._terms.terms(envelope.handler, options.get(GUARANTEE))

@@ -33,6 +33,7 @@ from quorate.cluster.node.limits.limit_commands import (
 )
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.reachability import is_refused
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, unique_in_use_message
@@ -69,8 +70,8 @@ class OperatorChanges:
     The parameter `who` of the methods names the operator.
     """
 
-    def __init__(self, ledger: KeyService, limits: LimitsInForce, version: VersionTable) -> None:
-        self._ledger, self._limits, self._version = ledger, limits, version
+    def __init__(self, ledger: KeyService, limits: LimitsInForce, version: VersionTable, others: OtherNodes) -> None:
+        self._ledger, self._limits, self._version, self._others = ledger, limits, version, others
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until a quorum responds and the local replica has all earlier changes."""
@@ -98,13 +99,27 @@ class OperatorChanges:
         deadline = time.monotonic() + timeout_s
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
-        fields = command(change) if self._version.is_switched else self._command_before_switch(change, timeout_s)
+        if change.is_added_in_0_4:
+            self._await_upgrade(change, timeout_s)
+        is_typed = self._version.is_switched or change.is_added_in_0_4
+        fields = command(change) if is_typed else self._command_before_switch(change, timeout_s)
         change_number, changed_at_ms = self._ledger.command(fields, timeout_s=timeout_s)
         self._limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         # A purge covers the tasks submitted up to and including its millisecond. Wait until that has passed, so that
         # the caller's next submit is not purged too.
         while change.verb is Verb.PURGE and time.time() * 1000 < changed_at_ms + 1 and time.monotonic() < deadline:
             time.sleep(0.0005)
+
+    def _await_upgrade(self, change: Change, timeout_s: float) -> None:
+        """Raise `Refused` if an older node may still be running after a short wait, as in a new cluster."""
+        deadline = time.monotonic() + min(SWITCH_WAIT_S, timeout_s / 2)
+        while not self._limits.table.state.needs_0_4 and (nodes := self._others.not_upgraded()):
+            if time.monotonic() >= deadline:
+                raise Refused(
+                    f"`{' '.join(change.words())}` needs version 0.4 on every node, but {', '.join(nodes)} is older or "
+                    "unreachable: finish the upgrade first"
+                )
+            time.sleep(0.02)
 
     def _command_before_switch(self, change: Change, timeout_s: float) -> list[Any]:
         """Validate a change, and return its ledger command in the old format, which 0.2 nodes also apply.

@@ -18,8 +18,10 @@ from typing import Any
 
 from quorate.cluster.values.log.topics import LANES
 from quorate.consensus import CommandRefused
+from quorate.executor.handlers.limit import NAME_RULE, SIZE_MAX, is_limit_name
 
 OPCODE = 71
+OPCODE_0_4 = 80  # for the changes that version 0.4 added: see `is_added_in_0_4`
 NAME_CHARACTERS_MAX = 200  # the same as in the executor
 WHO_CHARACTERS_MAX = 200
 
@@ -46,7 +48,8 @@ class Kind(enum.StrEnum):
     NODE = "node"  # pausing a node drains it
     TOTAL = "total"  # concurrent tasks of a handler on all nodes
     RATE = "rate"  # starts of a handler per minute on all nodes
-    TENANT = "tenant"  # concurrent tasks of a handler for each tenant
+    TENANT = "tenant"  # concurrent tasks of a handler for each tenant; when paused or purged, one tenant
+    LIMIT = "limit"  # a limit that handlers declare, named NAME, or NAME/TENANT for its value for one tenant
     WORKERS = "workers"
     IO_THREADS = "io-threads"
     LOOP_TASKS = "loop-tasks"
@@ -71,6 +74,10 @@ _KINDS_BY_VERB: dict[Verb, tuple[Kind, ...]] = {
     **dict.fromkeys((Verb.PAUSE, Verb.RESUME), (Kind.HANDLER, Kind.LANE, Kind.SOURCE, Kind.NODE)),
     **dict.fromkeys((Verb.PURGE, Verb.FORGET_PURGE), (Kind.HANDLER, Kind.LANE)),
     **dict.fromkeys((Verb.RENAME, Verb.UNRENAME), (Kind.HANDLER,)),
+}
+_ADDED_IN_0_4: dict[Verb, Kind] = {
+    **dict.fromkeys((Verb.SET, Verb.CLEAR), Kind.LIMIT),
+    **dict.fromkeys((Verb.PAUSE, Verb.RESUME, Verb.PURGE, Verb.FORGET_PURGE), Kind.TENANT),
 }
 _PUBLIC_VERBS = (Verb.SET, Verb.CLEAR, Verb.PAUSE, Verb.RESUME, Verb.PURGE)
 _PURGE_PREFIX = "purge:"  # users forget a purge with `clear purge:handler:NAME`
@@ -103,6 +110,10 @@ class Change:
     number: int = 0
     at_ms: int = 0
 
+    @property
+    def is_added_in_0_4(self) -> bool:
+        return _ADDED_IN_0_4.get(self.verb) is self.subject.kind
+
     def words(self) -> tuple[str, str]:
         """Return the verb and the subject as views and logs show them."""
         if self.verb is Verb.FORGET_PURGE:
@@ -120,31 +131,35 @@ def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change
     if action is Verb.CLEAR and subject.startswith(_PURGE_PREFIX):
         action, subject = Verb.FORGET_PURGE, subject.removeprefix(_PURGE_PREFIX)
     kind, colon, name = subject.partition(":")
-    if kind not in _KINDS_BY_VERB[action] or (kind in UNNAMED and colon):
-        raise _unknown_subject(action, subject)
+    kinds = (*_KINDS_BY_VERB[action], _ADDED_IN_0_4[action])
+    if kind not in kinds or (kind in UNNAMED and colon):
+        raise _unknown_subject(kinds, subject)
     return Change(verb=action, subject=Subject(Kind(kind), name), value=value, who=who)
 
 
 def command(change: Change) -> list[Any]:
     """Encode a change for the Raft log. Propose it only once the cluster has finished its upgrade to 0.3."""
     subject, who = change.subject, change.who[:WHO_CHARACTERS_MAX]
-    return [OPCODE, str(change.verb), str(subject.kind), subject.name, change.value, change.new_name, who]
+    opcode = OPCODE_0_4 if change.is_added_in_0_4 else OPCODE
+    return [opcode, str(change.verb), str(subject.kind), subject.name, change.value, change.new_name, who]
 
 
 def read_command(fields: list[Any]) -> Change:
     """Decode the result of `command`. Raises `CommandRefused`."""
     match fields:
-        case [_, str(verb), str(kind), str(name), None | int() as value, str(new_name), str(who)] if (
+        case [opcode, str(verb), str(kind), str(name), None | int() as value, str(new_name), str(who)] if (
             verb in tuple(Verb) and kind in tuple(Kind) and len(who) <= WHO_CHARACTERS_MAX
         ):
             # Only a rename has a new name, and a setting has no name at all.
             if (verb in (Verb.RENAME, Verb.UNRENAME) or not new_name) and not (kind in UNNAMED and name):
                 subject = Subject(Kind(kind), name)
-                return Change(verb=Verb(verb), subject=subject, value=value, new_name=new_name, who=who)
+                change = Change(verb=Verb(verb), subject=subject, value=value, new_name=new_name, who=who)
+                if change.is_added_in_0_4 if opcode == OPCODE_0_4 else kind != Kind.LIMIT:
+                    return change
     raise CommandRefused("malformed change of a limit")
 
 
-def check(change: Change, *, is_in_force: bool) -> None:
+def check(change: Change, *, is_in_force: bool, opcode: int = OPCODE) -> None:
     """Raise `CommandRefused` if the change is invalid.
 
     `is_in_force` says whether the table holds an earlier change that this one would replace or remove. If so, the table
@@ -155,8 +170,11 @@ def check(change: Change, *, is_in_force: bool) -> None:
         raise CommandRefused(
             "a limit is set to a whole number" if verb is Verb.SET else f"{change.words()[0]} takes no number"
         )
+    if opcode == OPCODE_0_4:
+        _check_added_in_0_4(change)
+        return
     if kind not in _KINDS_BY_VERB[verb]:
-        raise _unknown_subject(verb, str(change.subject))
+        raise _unknown_subject(_KINDS_BY_VERB[verb], str(change.subject))
     if change.value is not None and not 1 <= change.value <= _VALUE_MAX[kind]:
         raise CommandRefused(f"{change.subject} is {change.value}: use 1 to {_VALUE_MAX[kind]}{_UNITS.get(kind, '')}")
     if kind in UNNAMED or is_in_force:
@@ -169,7 +187,20 @@ def check(change: Change, *, is_in_force: bool) -> None:
         raise CommandRefused(f"a {owner}'s name has 1 to {NAME_CHARACTERS_MAX} characters")
 
 
-def _unknown_subject(verb: Verb, subject: str) -> CommandRefused:
-    *forms, last = (str(Subject(kind, "NAME")) for kind in _KINDS_BY_VERB[verb])
+def _check_added_in_0_4(change: Change) -> None:
+    tenant, has_tenant = change.subject.name, True
+    if change.subject.kind is Kind.LIMIT:
+        name, slash, tenant = change.subject.name.partition("/")
+        has_tenant = bool(slash)
+        if not is_limit_name(name):
+            raise CommandRefused(f"a limit's name has {NAME_RULE}")
+    if has_tenant and not 0 < len(tenant) <= NAME_CHARACTERS_MAX:
+        raise CommandRefused(f"a tenant's ID has 1 to {NAME_CHARACTERS_MAX} characters")
+    if change.value is not None and not 1 <= change.value <= SIZE_MAX:
+        raise CommandRefused(f"{change.subject} is {change.value}: use 1 to {SIZE_MAX}")
+
+
+def _unknown_subject(kinds: tuple[Kind, ...], subject: str) -> CommandRefused:
+    *forms, last = (str(Subject(kind, "NAME")) for kind in kinds)
     expected = f"{', '.join(forms)} or {last}" if forms else last
     return CommandRefused(f"nothing is named {subject[:50]!r}: use {expected}")

@@ -77,6 +77,9 @@ class LimitsInForce:
         handlers = set(state.paused_handlers() - before.paused_handlers())
         handlers |= {name for name, _ in state.purged_handlers().items() - before.purged_handlers().items()}
         lanes = {name for name, _ in state.purged_lanes().items() - before.purged_lanes().items()}
+        tenants = state.paused_tenants() - before.paused_tenants()
+        if tenants or state.purged_tenants().items() - before.purged_tenants().items():
+            handlers |= set(executor.handlers)  # the executor does not know the tenants
         if handlers or lanes:
             executor.return_queued(handlers=handlers, lanes={Lane(lane) for lane in lanes})
         with self._applied_changed:

@@ -26,6 +26,7 @@ import msgpack
 from quorate.cluster.node.limits import legacy_limits
 from quorate.cluster.node.limits.limit_commands import (
     OPCODE,
+    OPCODE_0_4,
     REMOVING,
     Change,
     Kind,
@@ -34,6 +35,7 @@ from quorate.cluster.node.limits.limit_commands import (
     check,
     read_command,
 )
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane, Limits
 
@@ -49,14 +51,15 @@ class LimitsState:
     Attributes:
         last_change_number: The sequence number of the newest change. Changes are numbered from 1.
         limits: The numeric limits, such as a handler's concurrency. Each is stored as the change that set it.
-        paused: The paused handlers, lanes and sources.
-        purged: The latest purge of each handler or lane.
+        paused: The paused handlers, lanes, sources and tenants.
+        purged: The latest purge of each handler, lane or tenant.
         drains: The drained nodes, which accept no tasks.
         history: The most recent changes, oldest first.
         renames: The renamed handlers, keyed by `(old name, new name)`. Two nodes can rename one handler concurrently,
             so an old name may occur twice.
         is_typed: Whether snapshots use the typed format. The first typed command that changes the state sets this,
             because such commands are proposed only after all nodes have been upgraded from version 0.2.
+        needs_0_4: Whether a change that version 0.4 added was ever applied, so that older nodes cannot read the table.
     """
 
     last_change_number: int = 0
@@ -67,6 +70,7 @@ class LimitsState:
     renames: Mapping[tuple[str, str], Change] = field(default_factory=dict)
     history: tuple[Change, ...] = ()
     is_typed: bool = False
+    needs_0_4: bool = False
 
     def value(self, kind: Kind, name: str = "") -> int | None:
         """Return the value of one numeric limit, or None if it is not set."""
@@ -105,12 +109,18 @@ class LimitsState:
     def paused_sources(self) -> frozenset[str]:
         return frozenset(_named(Kind.SOURCE, self.paused))
 
+    def paused_tenants(self) -> frozenset[str]:
+        return frozenset(_named(Kind.TENANT, self.paused))
+
     def purged_handlers(self) -> dict[str, int]:
         """Return, by name, the time in milliseconds up to which submitted tasks are dropped."""
         return {name: change.at_ms for name, change in _named(Kind.HANDLER, self.purged).items()}
 
     def purged_lanes(self) -> dict[str, int]:
         return {name: change.at_ms for name, change in _named(Kind.LANE, self.purged).items()}
+
+    def purged_tenants(self) -> dict[str, int]:
+        return {name: change.at_ms for name, change in _named(Kind.TENANT, self.purged).items()}
 
 
 class LimitsTable:
@@ -123,11 +133,15 @@ class LimitsTable:
     # Both snapshot formats have this table version, because `_unpacked` can tell them apart. Quorate 0.2 never loads a
     # typed snapshot: a snapshot also records the version of the whole cluster, and 0.2 refuses a newer one.
     version = 1
-    opcodes = (legacy_limits.OPCODE, OPCODE)
+    opcodes = (legacy_limits.OPCODE, OPCODE, OPCODE_0_4)
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
         self.state = LimitsState()
         self._on_change = on_change
+
+    @property
+    def protocol_min(self) -> int:
+        return LINK_PROTOCOL_0_4 if self.state.needs_0_4 else 0
 
     def apply(self, command: list[Any], context: Context) -> Any:
         """Apply a command of either format, and return its change's `[sequence number, time in milliseconds]`.
@@ -135,14 +149,16 @@ class LimitsTable:
         If the command has no effect, return those of the most recent change instead.
         """
         change: Change | None
-        if command[0] == OPCODE:
+        opcode = command[0]
+        if is_typed := opcode != legacy_limits.OPCODE:
             change = read_command(command)
-            check(change, is_in_force=self.state.in_force(change) is not None)
+            check(change, is_in_force=self.state.in_force(change) is not None, opcode=opcode)
         else:
             change = legacy_limits.read_command(command)
         state = self.state if change is None else changed(self.state, replace(change, at_ms=context.time_ms))
-        if state is not self.state:
-            self.state = replace(state, is_typed=state.is_typed or command[0] == OPCODE)
+        if state is not self.state or opcode == OPCODE_0_4:
+            needs_0_4 = state.needs_0_4 or opcode == OPCODE_0_4
+            self.state = replace(state, is_typed=state.is_typed or is_typed, needs_0_4=needs_0_4)
             self._on_change()
         return [state.last_change_number, state.history[-1].at_ms if state.history else context.time_ms]
 
@@ -201,13 +217,13 @@ def _named(kind: Kind, changes: Mapping[Subject, Change]) -> dict[str, Change]:
 def _packed(state: LimitsState) -> bytes:
     """Serialize the state as `[number, limits, pauses, purges, history]`, followed by `True` if the rows are typed.
 
-    The `pauses` list also holds the drains and renames, which version 0.2 stores as pauses.
+    A second `True` stands for `needs_0_4`. The `pauses` list also holds the drains and renames, which version 0.2 stores as pauses.
     """
     pauses = [*state.paused.values(), *state.drains.values(), *state.renames.values()]
     pauses.sort(key=lambda change: change.number)
     row = _row if state.is_typed else legacy_limits.row
     rows = [list(map(row, each)) for each in (state.limits.values(), pauses, state.purged.values(), state.history)]
-    return bytes(msgpack.packb([state.last_change_number, *rows, *([True] if state.is_typed else [])]))
+    return bytes(msgpack.packb([state.last_change_number, *rows, *[True] * (state.is_typed + state.needs_0_4)]))
 
 
 def _unpacked(piece: bytes) -> LimitsState:
@@ -218,7 +234,11 @@ def _unpacked(piece: bytes) -> LimitsState:
         section, key = _section_and_key(change)
         sections.setdefault(section, {})[key] = change
     return LimitsState(
-        last_change_number=number, history=tuple(map(read_row, history)), is_typed=bool(typed), **sections
+        last_change_number=number,
+        history=tuple(map(read_row, history)),
+        is_typed=bool(typed),
+        needs_0_4=len(typed) > 1,
+        **sections,
     )
 
 

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 
 from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.limits.limits_table import LimitsState
-from quorate.cluster.values.views import ChangeView, LimitsView
+from quorate.cluster.values.views import ChangeView, LimitsView, NamedLimitView
 
 
-def limits_view(state: LimitsState) -> LimitsView:
+def limits_view(state: LimitsState, named: tuple[NamedLimitView, ...] = ()) -> LimitsView:
     """Return the view. `numbers` are the numeric limits, and drained nodes are listed among the pauses."""
     paused = sorted([*state.paused.values(), *state.drains.values()], key=lambda change: change.number)
     return LimitsView(
@@ -17,6 +17,7 @@ def limits_view(state: LimitsState) -> LimitsView:
         paused=_changes(paused),
         purged=_changes(state.purged.values()),
         history=_changes(state.history),
+        named=named,
     )
 
 

@@ -1,6 +1,6 @@
-"""The operators' settings that decide whether a task may run: pauses, purges, renames and tenant limits.
+"""The operators' settings that decide whether a task may run: pauses, purges, renames and limits.
 
-A *purge* drops the tasks of a handler or lane that were submitted up to a given time. A *lane* is a class of tasks with
+A *purge* drops the tasks of a handler, lane or tenant that were submitted up to a given time. A *lane* is a class of tasks with
 similar cost, such as `cpu-short`.
 
 `OperatorRules` is an immutable snapshot of these settings, which are stored in `LimitsState`. Every change produces a
@@ -13,9 +13,12 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Self
 
+from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.limits.renames import Rename, new_name, renames_of
 from quorate.cluster.node.limits.totals import tenants_of
+from quorate.cluster.values.log.queues import OVERFLOW
+from quorate.cluster.values.refusals import tenant_digest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,28 +28,41 @@ class OperatorRules:
     Attributes:
         paused: The paused handlers.
         paused_lanes: The paused lanes.
+        paused_tenants: The digests of the paused tenants.
         purged_handlers: By handler, the wall-clock time in milliseconds up to which submitted tasks are dropped.
         purged_lanes: The same by lane.
+        purged_tenants: The same by the digest of a tenant.
         renames: The renames by old name.
         tenants: By handler, the concurrency limit of each tenant.
+        limit_sizes: The values of named limits, by `limit:NAME` and the digest of a tenant, or "" for all tenants.
     """
 
     paused: Collection[str] = frozenset()
     paused_lanes: Collection[str] = frozenset()
+    paused_tenants: Collection[str] = frozenset()
     purged_handlers: Mapping[str, int] = field(default_factory=dict)
     purged_lanes: Mapping[str, int] = field(default_factory=dict)
+    purged_tenants: Mapping[str, int] = field(default_factory=dict)
     renames: Mapping[str, Rename] = field(default_factory=dict)
     tenants: Mapping[str, int] = field(default_factory=dict)
+    limit_sizes: Mapping[tuple[str, str], int] = field(default_factory=dict)
 
     @classmethod
     def of(cls, limits: LimitsState) -> Self:
         return cls(
             paused=limits.paused_handlers(),
             paused_lanes=limits.paused_lanes(),
+            paused_tenants=frozenset(map(tenant_digest, limits.paused_tenants())),
             purged_handlers=limits.purged_handlers(),
             purged_lanes=limits.purged_lanes(),
+            purged_tenants={tenant_digest(name): at_ms for name, at_ms in limits.purged_tenants().items()},
             renames=renames_of(limits),
             tenants=tenants_of(limits),
+            limit_sizes={
+                (f"{Kind.LIMIT}:{name}", tenant_digest(tenant)): size
+                for subject, size in limits.values(Kind.LIMIT).items()
+                for name, _, tenant in [subject.partition("/")]
+            },
         )
 
     def new_name(self, handler: str, is_known: Callable[[str], bool]) -> Rename | None:
@@ -57,13 +73,21 @@ class OperatorRules:
         """
         return new_name(self.renames, handler, is_known) if self.renames else None
 
-    def is_plain(self, handler: str) -> bool:
-        """Return whether the handler's tasks can skip `is_purged`, because neither it nor any lane is purged."""
-        return not self.purged_lanes and handler not in self.purged_handlers
+    @property
+    def purges(self) -> object:
+        """A value that changes with every purge."""
+        return self.purged_handlers, self.purged_lanes, self.purged_tenants
 
-    def is_purged(self, handler: str, lane: str, submitted_ms: int) -> bool:
+    def is_plain(self, handler: str, tenant: str = "") -> bool:
+        """Return whether tasks can skip `is_purged`, because no purge names their handler, their tenant or any lane."""
+        may_be_of_purged_tenant = bool(self.purged_tenants) if tenant == OVERFLOW else tenant in self.purged_tenants
+        return not (self.purged_lanes or handler in self.purged_handlers or may_be_of_purged_tenant)
+
+    def is_purged(self, handler: str, lane: str, submitted_ms: int, tenant: str = "") -> bool:
         """Return whether a purge drops the task. `lane` is the lane stored in the task's Kafka record."""
-        return submitted_ms <= max(self.purged_handlers.get(handler, -1), self.purged_lanes.get(lane, -1))
+        return submitted_ms <= max(
+            self.purged_handlers.get(handler, -1), self.purged_lanes.get(lane, -1), self.purged_tenants.get(tenant, -1)
+        )
 
 
 NO_RULES = OperatorRules()

@@ -12,14 +12,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
-from quorate.cluster.values.log.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.queues import IndexSummary, LimitedCount, QueueCount
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.cluster.values.task import ProgressView
-from quorate.executor import AdaptiveLimit, Bottleneck
+from quorate.executor import AdaptiveLimit, Bottleneck, HandlerError, Limit
 
 KEYS_MAX = 500  # 10 kB per second to each peer
 PROGRESS_MAX = 100
@@ -29,6 +29,8 @@ HANDLERS_MAX = 1000
 PARAMETERS_CHARACTERS_MAX = 20_000
 NOTE_CHARACTERS_MAX = 100
 COUNTS_BYTES_MAX = 100_000
+LIMITS_BYTES_MAX = 40_000  # if the named limits need more, none are reported
+LIMITED_MAX = 100
 _NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)
 
 
@@ -50,6 +52,7 @@ class NodeNews:
         max_running: The declared concurrency limits of the handlers in `running`.
         adaptive_limits: The executor's own concurrency limits that hold tasks back, by handler.
         max_rate: The declared rate limits, by handler, in starts per second.
+        limits: The named limits of each handler that has any, or None if they are unknown.
         index: A summary of the node's index of the unfinished tasks in its Kafka partitions.
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
@@ -71,6 +74,7 @@ class NodeNews:
     max_running: Mapping[str, int] = field(default_factory=dict)
     adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)
     max_rate: Mapping[str, float] = field(default_factory=dict)
+    limits: Mapping[str, Sequence[Limit]] | None = None
     index: IndexSummary = field(default_factory=IndexSummary)
     delayed: int | None = None
     dead: int = 0
@@ -100,6 +104,8 @@ def encode_news(news: NodeNews) -> bytes:
         "max_running": dict(list(news.max_running.items())[:HANDLERS_MAX]),
         "adaptive_limits": dict(list(news.adaptive_limits.items())[:HANDLERS_MAX]),
         "max_rate": dict(list(news.max_rate.items())[:HANDLERS_MAX]),
+        "limits": _bounded_limits(news.limits),
+        "limited": list(index.limited[:LIMITED_MAX]),
         "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
         "delayed": news.delayed,
         "dead": news.dead,
@@ -124,6 +130,27 @@ def _bounded_texts(parameters: Mapping[str, str]) -> dict[str, str]:
     return included
 
 
+def _bounded_limits(limits: Mapping[str, Sequence[Limit]] | None) -> list[Any] | None:
+    """Return the fields of each named limit, with the handlers that declare it."""
+    handlers: dict[Limit, list[str]] = {}
+    for handler, declared in (limits or {}).items():
+        for limit in declared:
+            handlers.setdefault(limit, []).append(handler)
+    rows = [[asdict(limit), names] for limit, names in handlers.items()]
+    return None if limits is None or len(json.dumps(rows)) > LIMITS_BYTES_MAX else rows
+
+
+def _decode_limits(rows: Any) -> dict[str, list[Limit]] | None:
+    limits: dict[str, list[Limit]] = {}
+    try:
+        for values, handlers in rows:
+            for handler in handlers:
+                limits.setdefault(str(handler), []).append(Limit(**values))
+    except (TypeError, HandlerError):  # none were reported, or a later version has added options
+        return None
+    return limits
+
+
 def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
     """Return the largest counts up to `COUNTS_BYTES_MAX`, and merge the others into one unnamed count per lane."""
     named: list[QueueCount] = []
@@ -142,6 +169,8 @@ def decode_news(status: bytes) -> NodeNews:
     """Decode a status. The result is empty if the peer has just started or its status cannot be read."""
     try:
         data = json.loads(status or b"{}")
+        index = _decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0)))
+        limited = tuple(LimitedCount(str(name), str(limit), int(n)) for name, limit, n in data.get("limited", ()))
         return NodeNews(
             name=str(data.get("name", "")),
             api=str(data.get("api", "")),
@@ -161,7 +190,8 @@ def decode_news(status: bytes) -> NodeNews:
                 for name, (tasks, why) in data.get("adaptive_limits", {}).items()
             },
             max_rate={str(name): float(rate) for name, rate in data.get("max_rate", {}).items()},
-            index=_decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0))),
+            limits=_decode_limits(data.get("limits")),
+            index=replace(index, limited=limited),
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),

@@ -16,11 +16,16 @@ STATUS_CURRENT_S = 4.0  # after a longer silence, its partitions may have a new 
 
 
 class OtherNodes:
-    """One thread calls `refresh` about once a second. Any thread may call the other methods."""
+    """One thread calls `refresh` about once a second. Any thread may call the other methods.
+
+    Attributes:
+        are_upgraded: Whether `not_upgraded` was empty at the last `refresh`.
+    """
 
     def __init__(self, ledger: KeyService) -> None:
         self._ledger = ledger
         self._directory = EMPTY_DIRECTORY  # replaced as a whole
+        self.are_upgraded = False
 
     def news(self) -> list[NodeNews]:
         """Return the status that each node has recently broadcast."""
@@ -58,4 +63,5 @@ class OtherNodes:
         statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._ledger.peer_status().items())
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
         self._directory = HandlerDirectory.of([news for _, _, news in recent])
+        self.are_upgraded = not self.not_upgraded()
         return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

@@ -37,6 +37,7 @@ from quorate.cluster.values.views import (
     LimitsView,
     MachineView,
     MemberView,
+    NamedLimitView,
     NodeView,
     PeerView,
     ProblemView,
@@ -75,6 +76,7 @@ class NodeViews:
         submits: Accepts submits, and knows the cluster's backlog.
         limits: Returns the limits, pauses and drains that operators have set.
         labels: The lanes that the nodes have measured for each handler.
+        named_limits: Returns the limits that handlers declare.
         why_not_ready: Returns why the node is not ready, or "" if it is.
         counted: The parts whose counters are reported.
         summary: Returns the task counts and size of the index.
@@ -93,6 +95,7 @@ class NodeViews:
         limits: Callable[[], LimitsState],
         labels: LabelsTable,
         *,
+        named_limits: Callable[[], tuple[NamedLimitView, ...]],
         why_not_ready: Callable[[], str],
         counted: Sequence[Counted],
         summary: Callable[[], IndexSummary],
@@ -104,6 +107,7 @@ class NodeViews:
         self._settings, self._ledger, self._executor = settings, ledger, executor
         self._submits, self._why_not_ready = submits, why_not_ready
         self._limits, self._labels, self._counted = limits, labels, counted
+        self._named_limits = named_limits
         self._summary, self._lane_for, self._drain = summary, lane_for, drain
         self._problems, self._loss, self._started_at = problems, loss, time.monotonic()
 
@@ -238,7 +242,7 @@ class NodeViews:
         ]
 
     def limits(self) -> LimitsView:
-        return limits_view(self._limits())
+        return limits_view(self._limits(), self._named_limits())
 
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
         """Describe each lane. Its waiting tasks are those in the index plus those queued in the executor."""

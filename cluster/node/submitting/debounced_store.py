@@ -16,7 +16,7 @@ from quorate.cluster.values.formats.delayed_record import Delayed
 from quorate.cluster.values.formats.envelope import REVISION, decode_envelope, encode_envelope
 from quorate.cluster.values.log.delay_tiers import due_ms
 from quorate.cluster.values.log.topics import DUE
-from quorate.cluster.values.refusals import order_of
+from quorate.cluster.values.refusals import order_of, tenant_digest
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue
 
@@ -56,7 +56,8 @@ IsDoomed = Callable[[Debounced, Joined], bool]
 
 def is_doomed(submit: Debounced, joined: Joined, cancelling: Container[int], rules: OperatorRules) -> bool:
     """Return whether a cancellation or purge from before this submit applies to the task that it has joined."""
-    is_purged = joined.revision > 1 and rules.is_purged(submit.task.handler, submit.lane, joined.opened_ms)
+    handler, tenant = submit.task.handler, tenant_digest(submit.task.tenant)
+    is_purged = joined.revision > 1 and rules.is_purged(handler, submit.lane, joined.opened_ms, tenant)
     return is_purged or joined.key in cancelling
 
 

@@ -1,4 +1,4 @@
-"""Checks a submit against the handlers that the cluster has: their names, renames, parameters and modules."""
+"""Checks a submit against the handlers that the cluster has: their names, renames, parameters, limits and modules."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.refusals import refuse_names
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import NewTask, Submitted
-from quorate.executor import Handler
+from quorate.executor import Handler, Limit
 from quorate.executor.encoding.payload import CallShape
 
 _handler_and_module = attrgetter("handler", "module")
@@ -65,6 +65,10 @@ class KnownHandlers:
         """Return the parameters of each version of the handler in the cluster."""
         local = self._handlers.get(handler)
         return {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
+
+    def limits(self, handler: str) -> list[tuple[Limit, ...] | None]:
+        """Return the named limits of each version of the handler in the cluster."""
+        return self._directory().limits_with(handler, self._handlers.get(handler))
 
     def with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
         """Add a warning to each task whose function is from a different module than the nodes' handler."""

@@ -29,6 +29,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.load.backlog_counts import ClusterBacklog, LaneBacklog
 from quorate.cluster.node.members.handler_directory import HandlerDirectory
+from quorate.cluster.node.permits.needs import refuse_cost
 from quorate.cluster.node.submitting.admission import Admission
 from quorate.cluster.node.submitting.call_check import rebuilds_models
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store, why_ledger_failed
@@ -134,7 +135,7 @@ class Submits:
         self._blocks, self._debounced = KeyBlocks(ledger), debounced
         self._may_issue_keys, self._known = may_issue_keys, KnownHandlers(handlers, directory, rules, absent)
         self.resolve_rename = self._known.resolve_rename
-        self._handlers, self._guarantee, self._directory = handlers, guarantee, directory
+        self._handlers, self._guarantee = handlers, guarantee
         self._lane_for, self._max_backlog_s, self._rules = lane_for, max_backlog_s, rules
         self._writes_task_log = writes_task_log
         self._lock = threading.Lock()
@@ -447,6 +448,8 @@ class Submits:
             error = "order_key is not available until all nodes are upgraded to version 0.3"
             return Submitted(key=task.key, error=error, code="invalid")
         refused = refuse_options(task, time.time() * 1000)
+        if task.cost != 1 and not refused:
+            refused = refuse_cost(task, self._known.limits(task.handler), self._rules())
         return refused or refuse_key(task.key, self._ledger.high_water(), is_behind=is_behind)
 
     def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:

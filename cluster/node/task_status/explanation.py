@@ -17,8 +17,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 
-from quorate.cluster.node.limits.limit_commands import Change
+from quorate.cluster.node.limits.limit_commands import Change, Kind
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
+from quorate.cluster.node.permits.awaited import Awaited
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.task import TaskState, TaskStatus
@@ -39,8 +40,8 @@ class TaskFacts:
         envelope: The content of an unfinished task's Kafka record, if it was found.
         overdue_ms: The time at which the task became due, if it is nevertheless still in a delay tier. Otherwise 0.
         lane: The lane in which it waits, or "" if unknown.
-        paused: The operators' commands that have paused its handler or lane.
-        purged: The operators' commands that have dropped the queued tasks of its handler or lane.
+        paused: The operators' commands that have paused its handler, lane or tenant.
+        purged: The operators' commands that have dropped the queued tasks of its handler, lane or tenant.
         is_handler_known: Whether some node has its handler.
         in_executor: Its state in this node's executor, queued or running, if it was dispatched here.
         local_handler_load: For a task that has not been dispatched, the state that it would have in this node's
@@ -53,7 +54,8 @@ class TaskFacts:
         runs: Its past runs, newest first.
         cluster_limit: Its handler's cluster-wide concurrency limit, or 0.
         rate_limit: Its handler's cluster-wide limit of starts per minute, or 0.
-        tenant_limit: Its handler's concurrency limit per tenant, or 0 if there is none or the task has no tenant.
+        tenant: The digest of its tenant ID, if that is known.
+        awaited: The named limit or per-tenant limit that has no room for it.
         longest_running: The longest-running task in its lane on this node.
         waits_for: The first unfinished task with its order key, unless that is the task itself.
         predecessors: How many unfinished tasks with its order key come before it.
@@ -80,7 +82,8 @@ class TaskFacts:
     runs: Sequence[RunView] = ()
     cluster_limit: int = 0
     rate_limit: int = 0
-    tenant_limit: int = 0
+    tenant: str = ""
+    awaited: Awaited | None = None
     longest_running: RunningTask | None = None
     waits_for: TaskStatus | None = None
     predecessors: int = 0
@@ -178,8 +181,8 @@ class _Explainer:
                 f"no node has a handler {facts.handler!r}: deploy it, or send its tasks to another handler with "
                 f"`quorate handlers rename {facts.handler} NEW`",
             )
-        if facts.tenant_limit and status.state is TaskState.WAITING and status.due_ms <= facts.now_ms:
-            yield self._tenant_limit()
+        if facts.awaited and status.due_ms <= facts.now_ms:
+            yield self._awaited_limit(facts.awaited)
         elif status.state is TaskState.WAITING and status.attempt:
             # An attempt has started, but the task is neither running nor waiting for a retry.
             where = f"on {status.node}" if status.node else "on a node that is gone"
@@ -189,12 +192,19 @@ class _Explainer:
                 "a node should take over the task within a few seconds",
             )
 
-    def _tenant_limit(self) -> tuple[str, str]:
-        facts = self._facts
+    def _awaited_limit(self, awaited: Awaited) -> tuple[str, str]:
+        need, units, used, free_ms = awaited
+        if need.name.startswith(f"{Kind.TENANT}:"):
+            return (
+                "tenant-limit",
+                f"the task is waiting for other tasks of its tenant: handler {self._facts.handler!r} has a concurrency "
+                f"limit of {need.size} per tenant (see `quorate limit list`)",
+            )
+        until = f", so it cannot start before {self._format_time(free_ms)}" if free_ms else ""
         return (
-            "tenant-limit",
-            f"the task is waiting for other tasks of its tenant: handler {facts.handler!r} has a concurrency limit of "
-            f"{facts.tenant_limit} per tenant (see `quorate limit list`)",
+            "named-limit",
+            f"the task is waiting for {need.name}, which allows {need.limit.describe(need.size)}: "
+            f"it needs {units:,}, and {used:,} {'is' if used == 1 else 'are'} used{until}",
         )
 
     def _queued(self) -> tuple[str, str]:

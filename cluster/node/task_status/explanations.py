@@ -31,16 +31,21 @@ from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.limits.limits_table import LimitsState
-from quorate.cluster.node.limits.totals import RATE, TOTAL, tenants_of, totals_of
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.limits.totals import RATE, TOTAL, totals_of
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.permits.awaited import Awaited, awaited_limit
+from quorate.cluster.node.permits.needs import needs_of
+from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.explanation import TaskFacts, explain
 from quorate.cluster.node.task_status.last_failure import with_last_failure
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
-from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.consensus import KeyService
@@ -68,6 +73,7 @@ class Explanations:
         submits: Has the latest count of the cluster's backlog.
         others: Has the status that each node has recently broadcast.
         orders: Lists the tasks of each order key (see `_with_order`).
+        permits: The usage of the named limits.
         limits: Returns the operators' current pauses, purges and limits.
         lane_for: Returns the lane for a handler and a task's `kind`, an optional name for a subset of its tasks.
     """
@@ -85,6 +91,7 @@ class Explanations:
         submits: Submits,
         others: OtherNodes,
         orders: OrderTable,
+        permits: PermitsTable,
         *,
         limits: Callable[[], LimitsState],
         lane_for: Callable[[str, str], Lane],
@@ -92,7 +99,7 @@ class Explanations:
         self._name, self._ledger, self._executor, self._flow = name, ledger, executor, flow
         self._tasks, self._delays, self._stored, self._history = tasks, delays, stored, history
         self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
-        self._orders = orders
+        self._orders, self._permits = orders, permits
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
@@ -137,8 +144,7 @@ class Explanations:
         if envelope is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
         if status.state is not TaskState.RUNNING:  # dispatched to this node, but not in its executor
-            # The tenant limit is applied at dispatch, so it cannot be the reason why this task waits.
-            return self._with_backlog(facts, envelope, has_tenant=False)
+            return self._with_backlog(facts, envelope)
         # `place` only reads: it returns the task's place in the executor, which is either queued or running.
         place = self._executor.place(status.key, envelope.handler, envelope.kind)
         return replace(
@@ -156,6 +162,7 @@ class Explanations:
                 handler=delayed_envelope.handler,
                 submitted_ms=delayed_envelope.submitted_ms,
                 envelope=delayed_envelope,
+                tenant=tenant_of(delayed_envelope.options),
             )
         if status.due_ms > facts.now_ms:  # not due, so there is no need to search the task topic
             return facts
@@ -176,7 +183,8 @@ class Explanations:
             )
         queue, envelope = stored
         facts = self._with_order(facts, envelope.order, deadline)
-        return self._with_backlog(facts, envelope, has_tenant=bool(queue.tenant))
+        awaited = self._awaited_limit(envelope, queue.tenant, facts.now_ms)
+        return self._with_backlog(replace(facts, tenant=queue.tenant, awaited=awaited), envelope)
 
     def _find_delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
         """Return the due time and the envelope of a task's newest record in the delay topics, or 0 and None."""
@@ -186,12 +194,17 @@ class Explanations:
                 return record.due_ms, decode_envelope(record.value)
         return 0, None
 
-    def _with_backlog(self, facts: TaskFacts, envelope: Envelope, *, has_tenant: bool) -> TaskFacts:
-        """Add the lane, its backlog and the handler's load, for a task that is not in the executor.
+    def _awaited_limit(self, envelope: Envelope, tenant: str, now_ms: int) -> Awaited | None:
+        """Return the limit that has no room for a queued task. A limit of each node counts if it is full on any."""
+        handler, rules = envelope.handler, OperatorRules.of(self._limits())
+        versions = self._others.directory().limits_with(handler, self._executor.handlers.get(handler))
+        declared = next(filter(None, versions), ())
+        nodes = [session.node for session in self._ledger.sessions() if session.open]
+        needs = (need for node in nodes for need in needs_of(handler, tenant, declared, rules, node))
+        return awaited_limit(self._permits, needs, envelope.cost, now_ms)
 
-        `has_tenant` is whether the task is known to have a tenant ID, which usually names a customer. Only then is the
-        handler's concurrency limit per tenant added.
-        """
+    def _with_backlog(self, facts: TaskFacts, envelope: Envelope) -> TaskFacts:
+        """Add the lane, its backlog and the handler's load, for a task that is not in the executor."""
         handler = envelope.handler
         lane = self._lane_for(handler, envelope.kind).value
         has_handler = handler in self._executor.handlers
@@ -202,7 +215,6 @@ class Explanations:
             envelope=envelope,
             lane=lane,
             backlog=self._submits.backlog(lane),
-            tenant_limit=tenants_of(self._limits()).get(handler, 0) if has_tenant else 0,
             # A place includes the handler's running tasks and concurrency limit, even if the executor lacks the task.
             local_handler_load=self._executor.place(facts.status.key, handler, envelope.kind) if has_handler else None,
             dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
@@ -226,7 +238,9 @@ class Explanations:
         """Add the pauses, purges and limits that apply to the task, and the load of its lane on this node."""
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
-        subjects = (f"handler:{handler}", f"lane:{lane}")
+        tenants = {*limits.paused_tenants(), *limits.purged_tenants()}
+        own_tenant = [f"tenant:{name}" for name in tenants if tenant_digest(name) == facts.tenant]
+        subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
         place = facts.in_executor or facts.local_handler_load  # both fields hold a result of `Executor.place`
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs

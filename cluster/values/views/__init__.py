@@ -18,7 +18,15 @@ from quorate.cluster.values.views.handlers import (
     WaitingView,
 )
 from quorate.cluster.values.views.history import ExplainView, HistoryPage, RunView, TaskFilter, WhyView
-from quorate.cluster.values.views.lanes import BacklogView, ChangeView, LabelView, LanesView, LimitsView, RunningView
+from quorate.cluster.values.views.lanes import (
+    BacklogView,
+    ChangeView,
+    LabelView,
+    LanesView,
+    LimitsView,
+    NamedLimitView,
+    RunningView,
+)
 from quorate.cluster.values.views.nodes import (
     DrainState,
     LaneView,
@@ -52,6 +60,7 @@ __all__ = [
     "LimitsView",
     "MachineView",
     "MemberView",
+    "NamedLimitView",
     "NodeView",
     "OvertakenPage",
     "OvertakenView",

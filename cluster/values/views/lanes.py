@@ -124,6 +124,27 @@ class ChangeView:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NamedLimitView:
+    """A named limit that handlers declare.
+
+    Attributes:
+        subject: The name for `Client.set_limit`, such as `"limit:llm-tokens"`.
+        value: The value in force, which is the declared one unless an operator has set another.
+        description: The limit as a text for people, such as `"100 tasks per hour for each tenant"`.
+        scope: `"cluster"`, `"node"` or `"tenant"`.
+        handlers: The handlers that use it.
+        used: The units that are in use, or `None` for a limit of each node or tenant.
+    """
+
+    subject: str
+    value: int
+    description: str
+    scope: str
+    handlers: tuple[str, ...] = ()
+    used: int | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LimitsView:
     """The limits, pauses and purges in effect, each shown as the change that established it.
 
@@ -132,9 +153,11 @@ class LimitsView:
         paused: The pauses.
         purged: The purges.
         history: Recent changes, newest last.
+        named: The named limits that the nodes' handlers declare.
     """
 
     numbers: tuple[ChangeView, ...] = ()
     paused: tuple[ChangeView, ...] = ()
     purged: tuple[ChangeView, ...] = ()
     history: tuple[ChangeView, ...] = ()
+    named: tuple[NamedLimitView, ...] = ()

@@ -19,9 +19,11 @@ class QueueView:
         in_doubt: Tasks that await an operator's decision.
         since_ms: Since when the oldest task has been waiting, in milliseconds since the Unix epoch, or 0.
         reason: Why the waiting tasks do not start: `"paused"`, `"no-worker"`, `"concurrency-limit"`, `"rate-limit"`,
-            `"tenant-limit"`, `"order-key"` or `"busy"`. Empty if nothing holds them back.
+            `"tenant-limit"`, `"named-limit"`, `"order-key"` or `"busy"`. Empty if nothing holds them back.
         detail: The reason as a sentence for people. Its wording may change.
         work_s: The estimated total run time of the running tasks, and of the waiting tasks unless they are paused.
+        limit: The limit that holds them back, as `Client.set_limit` names it, such as `"limit:llm-tokens"`. Empty if
+            there is none, or if it is `max_running`, `max_rate` or a node's adaptive limit.
     """
 
     handler: str
@@ -32,6 +34,7 @@ class QueueView:
     reason: str = ""
     detail: str = ""
     work_s: float = 0.0
+    limit: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

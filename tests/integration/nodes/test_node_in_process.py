@@ -5,20 +5,15 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Iterator
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.limits import tenant_limits
-from quorate.cluster.node.limits.tenant_leases import POLL_S
 from quorate.cluster.node.node import Node
 from quorate.cluster.node.retries.failure_log import LINES_PER_SECOND_MAX
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask
-from quorate.consensus import ShareRow
-from quorate.consensus.ledger.shares import NAMES_MAX
 from quorate.executor import encode_arguments
 from quorate.executor.errors import HandlerLoadError
 from tests.waiting import until
@@ -83,24 +78,3 @@ def test_each_failure_of_a_burst_is_logged_or_counted(node: Node, caplog: pytest
         return len(logged(caplog, "task_died")) + sum(one.args[0] for one in logged(caplog, "more_runs_failed"))
 
     until(lambda: reported() == count, "all failures are reported", WITHIN_S)
-
-
-def test_a_tenant_share_is_retried_with_pauses_until_the_ledger_has_capacity(
-    node: Node, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # Given a ledger that has reached its maximum number of cluster-wide limits, and a node that expects free space,
-    # as it does while its replica lags
-    monkeypatch.setattr(tenant_limits, "CLUSTER_SUBJECTS_MAX", 2 * NAMES_MAX)
-    caplog.set_level(logging.DEBUG, "quorate.cluster.node.limits.held_shares")
-    ledger = node._core.ledger
-    ledger.share([ShareRow(f"other {number}", 1, 1, 1) for number in range(NAMES_MAX)], timeout_s=WITHIN_S)
-    node.change_limit("set", "tenant:works", 1, who="test", timeout_s=WITHIN_S)
-    # When
-    task = NewTask(handler="works", arguments=encode_arguments([str(tmp_path)], {}), tenant="acme")
-    (answer,) = node.submit([task], timeout_s=WITHIN_S)
-    until(lambda: len(logged(caplog, "totals_not_shared")) >= 10, "the share is refused ten times", WITHIN_S)
-    # Then
-    refusals = logged(caplog, "totals_not_shared")
-    assert min(later.created - earlier.created for earlier, later in pairwise(refusals)) > POLL_S / 2
-    ledger.share([ShareRow("other 0", 1, 0, 0)], timeout_s=WITHIN_S)
-    until(lambda: ledger.outcome(answer.key) is not None, "the task has run", WITHIN_S)

@@ -14,6 +14,7 @@ from quorate.cluster.node.limits import legacy_limits, limit_commands
 from quorate.cluster.node.members.cluster_version import switch_command
 from quorate.cluster.node.ordering import bursts, task_order
 from quorate.cluster.node.partitions import partitions_table as partitions
+from quorate.cluster.node.permits import permits_table
 from quorate.cluster.node.schedules import schedules_table as schedules
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus.ledger.commands import Entry, NewerEntry, Opcode, encode_entry
@@ -48,6 +49,12 @@ COMMANDS: dict[str, list[Any]] = {
     "switch": switch_command(),
     "limit": [limit_commands.OPCODE, "set", "rate", "h", 60, "", "who"],
     "rename": [limit_commands.OPCODE, "rename", "handler", "h", None, "g", "who"],
+    "named limit": [limit_commands.OPCODE_0_4, "set", "limit", "tokens/acme", 60, "", "who"],
+    "permits": [
+        *(permits_table.OPCODE, SESSION, 1, NOW_MS),
+        [["1:a", 1, [[2000, 1]], [[1, 2]]]],
+        [[1, [["1:a", 9, True], ["0:b", 2, False]], [2, 3]]],
+    ],
     "report": [partitions.OPCODE, "report", SESSION, [True, True], [[0, 1, True]], 2, True],
     "evict": partitions.evict_command([SESSION]),
     "add schedule": ADD,

@@ -10,6 +10,7 @@ LAYERS = (
     ("cluster/node/load/", "cluster/node/retries/"),
     ("cluster/node/members/", "cluster/node/history/"),
     ("cluster/node/limits/", "cluster/node/ordering/"),
+    ("cluster/node/permits/",),
     ("cluster/node/handlers/", "cluster/node/lifecycle/", "cluster/node/dispatch/", "cluster/node/submitting/"),
     ("cluster/node/cancels/", "cluster/node/schedules/", "cluster/node/dead_letters/"),
     ("cluster/node/flow/", "cluster/node/results/"),
@@ -40,7 +41,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
         "events failed_runs instructions ledger_calls live_task node_events record_classifier run_rules steps "
         "suspects task_life task_store terms timers"
     ),
-    "limits": "drains fair_shares legacy_limits limit_commands limits_table operator_rules renames tenant_limits totals",
+    "limits": "drains fair_shares legacy_limits limit_commands limits_table operator_rules renames totals",
     "load": "backlog_counts run_history",
     "members": "cluster_version handler_directory node_news votes",
     "monitoring": "activity diagnosis health",
@@ -58,6 +59,7 @@ CORES = (
     "cluster/values/",
     "cluster/node/all_tables.py",
     "cluster/node/dispatch/",
+    "cluster/node/permits/",
     *(f"cluster/node/{folder}/{name}.py" for folder, names in NODE_CORES.items() for name in names.split()),
     "cluster/kafka/topics/completed_records.py",
     "cluster/kafka/topics/topic_rules.py",
@@ -89,6 +91,7 @@ CORES = (
     "cluster/chaos/checking/invariants.py",
     "cluster/chaos/checking/measurements.py",
     "cluster/chaos/checking/queries.py",
+    "cluster/chaos/checking/quotas.py",
     "cluster/testing/delivery.py",
     "cluster/testing/memory_bursts.py",
     "cluster/testing/memory_cluster.py",

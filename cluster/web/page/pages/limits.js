@@ -33,13 +33,22 @@ export default {
     return html`
       ${mayAct ? html`<form @submit=${set}>
         <label>Subject<input class="wide" name="subject" required list="subjects" placeholder="handler:NAME"></label>
-        <datalist id="subjects">${["workers", "io-threads", "loop-tasks", "max-backlog-s", "lane:cpu-long", "lane:io-long"].map((name) => html`<option value=${name}></option>`)}</datalist>
+        <datalist id="subjects">${["workers", "io-threads", "loop-tasks", "max-backlog-s", "lane:cpu-long", "lane:io-long", ...data.named.map((one) => one.subject)].map((name) => html`<option value=${name}></option>`)}</datalist>
         <label>Limit<input name="value" type="number" min="0" required></label><button class="strong">Set limit</button>
-      </form><p class="dim">Limits survive restarts. They apply per node, except for the cluster-wide total:NAME, rate:NAME and tenant:NAME.</p>` : nothing}
+      </form><p class="dim">Limits survive restarts. They apply per node, except for the cluster-wide total:NAME, rate:NAME and tenant:NAME. limit:NAME changes a named limit, and limit:NAME/TENANT changes it for one tenant.</p>` : nothing}
       ${table({
         caption: "Active limits", rows: inForce, key: (one) => `${one.verb} ${one.subject}`, none: "No limits are set.",
         columns: [...what, ...who, mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${end(one)}>${one.verb === "pause" ? "Resume" : "Clear"}</button>` }],
       })}
+      ${data.named.length ? table({
+        caption: "Named limits", rows: data.named, key: (one) => `${one.subject} ${one.description}`,
+        columns: [
+          { name: "Subject", cell: (one) => one.subject, kind: "break" },
+          { name: "Limit", cell: (one) => one.description },
+          { name: "Used", cell: (one) => (one.used == null ? "" : count(one.used)) },
+          { name: "Handlers", cell: (one) => one.handlers.join(", "), kind: "break" },
+        ],
+      }) : nothing}
       ${table({ caption: "Change history", note: "Newest first.", rows: [...data.history].reverse(), key: (one) => one.number, none: "None yet.", columns: [...what, ...who] })}`;
   },
 };

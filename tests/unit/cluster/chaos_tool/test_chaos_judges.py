@@ -41,6 +41,12 @@ def limited(key: int, began_s: float, at_s: float) -> Effect:
     return replace(effect(key, TaskType.LIMITED, at_s), began_s=began_s)
 
 
+def quota(count: int, every_s: float, step: int) -> list[Effect]:
+    """Return runs of 20 ms, whose numbers are `step` apart."""
+    runs = [effect(200 + at, TaskType.QUOTA, 10.02 + every_s * at, number=2 + step * at) for at in range(count)]
+    return [replace(run, began_s=run.at_s - 0.02) for run in runs]
+
+
 def transfer(key: int, cents: int = 7) -> Transfer:
     return Transfer(number=key, key=key, at_s=10.2, source=0, target=1, cents=cents)
 
@@ -236,6 +242,8 @@ def without(key: int) -> list[Effect]:
             "a limit over all nodes holds",
             "2 tasks ran concurrently at time 10.04",
         ),
+        (replace(GOOD, effects=[*GOOD.effects, *quota(2, 0.0, 2)]), "named limits hold", "two tasks of tenant-0"),
+        (replace(GOOD, effects=[*GOOD.effects, *quota(2, 0.03, 3)]), "named limits hold", "6 units were used"),
         (
             replace(GOOD, effects=without(21)),
             "a schedule fires once for each second",

@@ -20,8 +20,10 @@ from quorate.cluster.node.limits.limit_commands import (
 )
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.limits_table import HISTORY_MAX, SUBJECTS_MAX, LimitsTable
+from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import renames_of
 from quorate.cluster.node.limits.totals import tenants_of, totals_of
+from quorate.cluster.values.refusals import tenant_digest
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Executor, Lane
 
@@ -52,6 +54,24 @@ class Ledger:
 @pytest.fixture
 def ledger() -> Ledger:
     return Ledger()
+
+
+def test_only_named_limits_and_tenant_controls_shut_out_version_0_3(ledger: Ledger) -> None:
+    ledger.do("set", "tenant:acme", 2)
+    assert ledger.table.protocol_min == 0
+    for verb, subject, value in (
+        ("pause", "tenant:acme", None),
+        ("purge", "tenant:b", None),
+        ("set", "limit:x/a/b", 7),
+    ):
+        ledger.do(verb, subject, value)
+    copy = LimitsTable()
+    copy.load(list(ledger.table.freeze()), copy.version)
+    rules = OperatorRules.of(copy.state)
+    assert (copy.state, copy.protocol_min) == (ledger.table.state, 3)
+    assert (rules.tenants, rules.paused_tenants) == ({"acme": 2}, {tenant_digest("acme")})
+    assert rules.limit_sizes == {("limit:x", tenant_digest("a/b")): 7}
+    assert [rules.is_purged("pdf", "io-long", 1000, tenant_digest(name)) for name in ("b", "acme")] == [True, False]
 
 
 def test_what_is_set_is_in_force_with_who_and_when_until_it_is_cleared(ledger: Ledger) -> None:
@@ -127,8 +147,8 @@ def test_a_purge_can_be_forgotten(ledger: Ledger) -> None:
         ("set", "nonsense", 1, "handler:NAME"),
         ("set", "lane:gpu", 1, "cpu-short"),
         ("set", "handler:" + "x" * (NAME_CHARACTERS_MAX + 1), 1, "characters"),
-        ("pause", "workers", None, "handler:NAME, lane:NAME, source:NAME or node:NAME"),
-        ("purge", "source:modules", None, "handler:NAME or lane:NAME"),
+        ("pause", "workers", None, "handler:NAME, lane:NAME, source:NAME, node:NAME or tenant:NAME"),
+        ("purge", "source:modules", None, "handler:NAME, lane:NAME or tenant:NAME"),
         ("pause", "handler:", None, "characters"),
         ("pause", "handler:pdf", 3, "no number"),
         ("purge", "", None, "handler:NAME"),
@@ -138,6 +158,11 @@ def test_a_purge_can_be_forgotten(ledger: Ledger) -> None:
         ("set", "workers:a", 1, "nothing is named"),
         ("pause", "total:a", None, "nothing is named"),
         ("rename", "handler:a", None, "unknown limit action"),
+        ("set", "limit:a b", 1, "letters, digits"),
+        ("set", "limit:a/", 1, "tenant's ID"),
+        ("set", "limit:a", 0, "use 1 to"),
+        ("pause", "tenant:", None, "tenant's ID"),
+        ("pause", "limit:a", None, "nothing is named"),
         ("clear", "nonsense", None, "handler:NAME"),
     ],
 )

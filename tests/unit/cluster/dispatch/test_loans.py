@@ -96,8 +96,7 @@ def test_the_tasks_of_a_silent_borrower_are_taken_back_and_claimed() -> None:
     assert not node.queues.waiting()
     node.run(1)
     node.receive(Settle(1, [0, 1], []))
-    node.dispatch(2)
-    [delivered] = only(Deliver, node.run(0.1) + node.dispatch(2))
+    [delivered] = only(Deliver, node.dispatch(2))
     assert (delivered.records.offsets, delivered.records.must_claim) == ([0, 1], True)
 
 

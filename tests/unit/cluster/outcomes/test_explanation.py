@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from quorate import Limit
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
+from quorate.cluster.node.permits.awaited import Awaited
+from quorate.cluster.node.permits.needs import Need
 from quorate.cluster.node.task_status.explanation import TaskFacts, explain
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
@@ -13,6 +16,8 @@ from quorate.executor import AdaptiveLimit, Bottleneck, Lane, LaneStatistics, Ta
 from quorate.executor.stats import RunningTask
 
 pytestmark = pytest.mark.unit
+
+SMTP = Limit("smtp", rate=5, per="day")
 
 NOW = 1_767_268_800_000  # 2026-01-01 12:00 UTC
 HOUR = 3_600_000
@@ -229,7 +234,8 @@ def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
             ({"local_handler_load": TaskPlace(adaptive_limit=AdaptiveLimit(30, why))}, "handler-limit", words)
             for why, words in [(Bottleneck.SERVICE, "is saturated"), (Bottleneck.MEMORY, "fill the memory")]
         ),
-        ({"tenant_limit": 3}, "tenant-limit", "limit of 3 per tenant"),
+        ({"awaited": Awaited(Need("", 3, SMTP, "tenant:mail"), 1, 3, 0)}, "tenant-limit", "limit of 3 per tenant"),
+        ({"awaited": Awaited(Need("", 9, SMTP, "limit:smtp"), 1, 9, NOW + HOUR)}, "named-limit", "9 tasks per day"),
         ({"longest_running": REPORT}, "lane-full", "The longest-running task is report 7"),
     ],
 )

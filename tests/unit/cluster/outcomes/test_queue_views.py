@@ -27,7 +27,7 @@ from quorate.cluster.node.queues.unfinished_pages import (
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.views import QueueView, UnfinishedView
-from quorate.executor import AdaptiveLimit, Bottleneck, Context, decode_arguments
+from quorate.executor import AdaptiveLimit, Bottleneck, Context, Limit, decode_arguments
 from quorate.testing import MemoryClient
 from tests.unit.cluster.web.sample_metrics import lanes, scraped
 
@@ -36,11 +36,15 @@ pytestmark = pytest.mark.unit
 LANE, NOW_MS = "io-short", 100_000
 
 
-def node(number: int, waiting: int = 0, *, since_ms: int = 1, counts: Any = None, **more: Any) -> NodeNews:
+def node(
+    number: int, waiting: int = 0, *, since_ms: int = 1, counts: Any = None, limited: Any = (), **more: Any
+) -> NodeNews:
     """Return the news of the owner of partition `number`, as another node receives it."""
     count = QueueCount("mail", "", LANE, waiting, 0, 0, 1, since_ms if waiting else 0)._replace(**counts or {})
     given = {"handlers": ("mail",), "lanes": {LANE: LaneLoad(slots=4, mean_s=0.0)}, **more}
-    return decode_news(encode_news(NodeNews(index=IndexSummary(counts=[count], partitions=[number]), **given)))
+    return decode_news(
+        encode_news(NodeNews(index=IndexSummary(counts=[count], partitions=[number], limited=limited), **given))
+    )
 
 
 def counted(nodes: Sequence[NodeNews]) -> Any:
@@ -97,7 +101,17 @@ def test_a_due_task_that_runs_from_its_delay_tier_does_not_lower_the_waiting_cou
         ),
         ({}, {"rate": 60_000}, "rate-limit", "60,000 per minute"),
         ({"max_rate": {"mail": 0.5}}, {"rate": 100}, "rate-limit", "30 per minute"),
-        ({"running": {"mail": 2}}, {"tenant": 2}, "tenant-limit", "2 per tenant"),
+        ({"limited": [("mail", "tenant:mail", 5)]}, {"tenant": 2}, "tenant-limit", "2 per tenant"),
+        ({"limited": [("mail", "", 5)]}, {}, "paused", "tenants"),
+        (
+            {
+                "limited": [("mail", "limit:smtp", 4), ("mail", "", 1)],
+                "limits": {"mail": [Limit("smtp", rate=9, per="day")]},
+            },
+            {},
+            "named-limit",
+            "limit:smtp (9 tasks per day)",
+        ),
         ({"running": {"mail": 4}, "run_s": {"mail": 10.0}}, {"rate": 600, "total": 50}, "busy", "lane io-short"),
         ({"counts": {"ordered": 5}}, {}, "order-key", "order key"),
         ({"since_ms": NOW_MS - 100}, {}, "", ""),

@@ -1,0 +1,194 @@
+"""A node's side of the permits table: what its session holds, and what it has yet to tell the ledger.
+
+One command is in flight at a time, and all changes that occur meanwhile go into the next. `free` predicts the ledger's
+answer from the local replica, so a node sends a take only when it is likely to be granted.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any, NamedTuple
+
+from quorate.cluster.node.permits.needs import Need
+from quorate.cluster.node.permits.permits_table import OPCODE, PermitsTable
+from quorate.cluster.values.log.records import RawRecords
+
+ROWS_BYTES = 12_000  # for the updates of one command, and again for its takes; the ledger accepts 50,000
+REPEAT_S = 0.1
+
+
+class Take(NamedTuple):
+    """A request for the permits of `records`, which have these `costs`. `waiter` is its position in the lines."""
+
+    records: RawRecords
+    costs: Sequence[int]
+    needs: Sequence[Need]
+    waiter: int
+
+
+@dataclass(slots=True)
+class _Update:
+    """The unsent changes of one subject: spent units by expiry time, and the units of places by waiter."""
+
+    spent: Counter[int] = field(default_factory=Counter)
+    places: dict[int, int] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class _Sent:
+    """The command in flight. If it has failed, it is repeated at `repeat_s`."""
+
+    command: list[Any]
+    updates: dict[str, _Update]
+    takes: list[Take]
+    repeat_s: float | None = None
+
+
+class Account:
+    """The units and places of one session at a time.
+
+    Attributes:
+        session: The session, or 0 before the node has one.
+        changed: The subjects in which this node has freed units. The caller clears it.
+        waiters: The numbers of this node's waiters. The places of any others are being removed.
+    """
+
+    def __init__(self, table: PermitsTable) -> None:
+        self.table, self.session = table, 0
+        self.changed: set[str] = set()
+        self.waiters: set[int] = set()
+        self._numbers = count(1)
+        self._last_position = 0
+        self._held: Counter[str] = Counter()
+        self._unconfirmed: Counter[str] = Counter()  # units that are requested or spent, and not yet in the replica
+        self._updates: dict[str, _Update] = {}
+        self._takes: deque[Take] = deque()
+        self._sent: _Sent | None = None
+        self._needs_upkeep = False
+
+    def __bool__(self) -> bool:
+        """Return whether there is anything to send or to wait for."""
+        return bool(self._updates or self._takes or self._sent or self._needs_upkeep)
+
+    def takes(self) -> Iterable[Take]:
+        """Return the takes that have no answer yet."""
+        return (*self._sent.takes, *self._takes) if self._sent else self._takes
+
+    def open(self, session: int) -> list[Take]:
+        """Start again with nothing, in a new session. Return the takes that will get no answer."""
+        abandoned, self.session, self._sent = list(self.takes()), session, None
+        for part in (self._held, self._unconfirmed, self._updates, self._takes):
+            part.clear()
+        return abandoned
+
+    def next_position(self, now_ms: int) -> int:
+        """Return a number for a new waiter or take, which puts it behind all earlier ones in every line."""
+        self._last_position = max(self._last_position + 1, 1000 * now_ms)
+        return self._last_position
+
+    def free(self, need: Need, now_ms: int, waiter: int = 0) -> int:
+        """Return the units that a waiter, or a newcomer, could take. The result may be negative."""
+        subject, own = need.subject, self.session
+        if not self.table.has_room_for(subject):
+            return 0
+        usage = self.table.usage(subject)
+        used = usage.used(now_ms) - usage.held.get(own, 0) + self._held[subject] + self._unconfirmed[subject]
+        ahead = usage.ahead_of((waiter, own) if waiter else None)
+        reserved = sum(units for (number, session), units in ahead if session != own or number in self.waiters)
+        return need.size - used - reserved
+
+    def request(self, take: Take) -> None:
+        self._takes.append(take)
+        for need in take.needs:
+            self._unconfirmed[need.subject] += sum(map(need.units, take.costs))
+
+    def release(self, subject: str, units: int, expiry_ms: int = 0) -> None:
+        """Stop holding units. With `expiry_ms` they are spent, and otherwise free."""
+        _subtract(self._held, subject, units)
+        update = self._update(subject)
+        if expiry_ms:
+            update.spent[expiry_ms] += units
+            self._unconfirmed[subject] += units
+        else:
+            self.changed.add(subject)
+
+    def set_place(self, subject: str, waiter: int, units: int) -> None:
+        """Join a subject's line or change the place's units. 0 leaves the line."""
+        self._update(subject).places[waiter] = units
+        self.changed.add(subject)
+
+    def request_upkeep(self) -> None:
+        """Send a command even if it is empty, so that the table removes closed sessions and idle subjects."""
+        self._needs_upkeep = True
+
+    def next_command(self, now: float, now_ms: int) -> tuple[int, list[Any]] | None:
+        """Return the number of the command to send now and the command, if there is one."""
+        if self._sent is None and self and self.session:
+            self._sent = self._build(now_ms)
+        elif self._sent is None or self._sent.repeat_s is None or now < self._sent.repeat_s:
+            return None
+        self._sent.repeat_s = None
+        return self._sent.command[2], self._sent.command
+
+    def answered(self, number: int, granted: Sequence[int] | None, now: float) -> list[tuple[Take, int]]:
+        """Apply the answer to a command, or None if it failed. Return each take with the number of granted tasks."""
+        sent = self._sent
+        if sent is None or sent.command[2] != number:  # from an earlier session
+            return []
+        if granted is None:
+            sent.repeat_s = now + REPEAT_S
+            return []
+        self._sent = None
+        for subject, update in sent.updates.items():
+            _subtract(self._unconfirmed, subject, update.spent.total())
+            self.changed.add(subject)
+        answers = list(zip(sent.takes, granted, strict=True))
+        for take, tasks in answers:
+            for need in take.needs:
+                _subtract(self._unconfirmed, need.subject, sum(map(need.units, take.costs)))
+                self.changed.add(need.subject)
+                if tasks:
+                    self._held[need.subject] += sum(map(need.units, take.costs[:tasks]))
+        return answers
+
+    def _update(self, subject: str) -> _Update:
+        return self._updates.get(subject) or self._updates.setdefault(subject, _Update())
+
+    def _build(self, now_ms: int) -> _Sent:
+        updates: dict[str, _Update] = {}
+        size = 0
+        for subject, update in self._updates.items():
+            updates[subject] = update
+            if (size := size + _row_bytes([subject], 2 * (len(update.spent) + len(update.places)))) > ROWS_BYTES:
+                break
+        for subject in updates:
+            del self._updates[subject]
+        takes: list[Take] = []
+        size = 0
+        while self._takes and size <= ROWS_BYTES:
+            takes.append(take := self._takes.popleft())
+            size += _row_bytes([need.subject for need in take.needs], len(take.costs))
+        update_rows = [
+            [subject, self._held[subject], list(map(list, each.spent.items())), list(map(list, each.places.items()))]
+            for subject, each in updates.items()
+        ]
+        take_rows = [
+            [take.waiter, [[need.subject, need.size, need.limit.weighted] for need in take.needs], list(take.costs)]
+            for take in takes
+        ]
+        self._needs_upkeep = False
+        return _Sent([OPCODE, self.session, next(self._numbers), now_ms, update_rows, take_rows], updates, takes)
+
+
+def _row_bytes(subjects: Sequence[str], numbers: int) -> int:
+    """Return an upper bound for the encoded size of a row."""
+    return sum(len(subject.encode()) + 25 for subject in subjects) + 10 * numbers
+
+
+def _subtract(counts: Counter[str], subject: str, units: int) -> None:
+    counts[subject] -= units
+    if not counts[subject]:
+        del counts[subject]

@@ -1,0 +1,106 @@
+"""The permit of each limited task in flight on this node, from its grant until its record is settled.
+
+A rate usually protects a service, which counts a request when it arrives. That is after the task has started, and
+normally before it ends. A task therefore spends its units at its end, but no later than a short *margin* after its
+start, so that a long task does not lower the rate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from quorate.cluster.node.permits.account import Account
+from quorate.cluster.node.permits.needs import Need
+from quorate.cluster.node.permits.usage import expiry_of
+from quorate.cluster.values.log.records import RecordOrigin
+from quorate.executor import Task
+from quorate.executor.stats import RunningTask
+
+MARGIN_SHARE, MARGIN_MS_MAX = 1 / 20, 3000  # of the period
+LOOK_S = 0.25  # the interval at which the running tasks are examined
+
+
+@dataclass(slots=True)
+class _Permit:
+    """`needs` has the limits whose units are still held."""
+
+    session: int
+    handler: str
+    cost: int
+    needs: Sequence[Need]
+    has_run: bool = False
+
+
+class TaskPermits:
+    """The permits, by task key."""
+
+    def __init__(self, account: Account) -> None:
+        self.account = account
+        self._permits: dict[int, _Permit] = {}
+        self._keys: dict[tuple[RecordOrigin, int], int] = {}  # by origin and offset
+        self._next_look_s = 0.0
+
+    def __len__(self) -> int:
+        return len(self._permits)
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._permits
+
+    def issue(self, origin: RecordOrigin, offset: int, key: int, cost: int, needs: Sequence[Need]) -> None:
+        self._permits[key] = _Permit(self.account.session, origin.queue.handler, cost, needs)
+        self._keys[origin, offset] = key
+
+    def may_start(self, task: Task) -> bool:
+        """Return False if the task has a permit that was already used, or that belongs to a closed session."""
+        permit = self._permits.get(task.key)
+        if permit is None:
+            return True
+        return not permit.has_run and permit.session == self.account.session and task.lease in (0, permit.session)
+
+    def is_look_due(self, now: float) -> bool:
+        """Return whether the caller should get the running tasks from the executor, and pass them to `running`."""
+        if now < self._next_look_s:
+            return False
+        self._next_look_s = now + LOOK_S
+        return any(need.limit.per for permit in self._permits.values() for need in permit.needs)
+
+    def running(self, tasks: Iterable[RunningTask], now_ms: int) -> None:
+        """Spend the rates of the tasks whose margin has passed."""
+        for task in tasks:
+            permit = self._permits.get(task.key)
+            if permit is not None and permit.handler == task.handler:  # otherwise the task's check is running
+                run_ms = int(1000 * task.running_s)
+                due = [need for need in permit.needs if need.limit.per and run_ms >= _margin_ms(need)]
+                self._spend(permit, due, run_ms, now_ms)
+
+    def ran(self, runs: Iterable[tuple[int, float]], now_ms: int) -> None:
+        """Record the end of runs that may have started, given as pairs of a key and a run time, or 0 if unknown."""
+        for key, run_s in runs:
+            if (permit := self._permits.get(key)) is not None:
+                permit.has_run = True
+                self._spend(permit, permit.needs, int(1000 * run_s), now_ms)
+
+    def settled(self, origin: RecordOrigin, offsets: Iterable[int]) -> None:
+        """Forget the permits of records that were completed or given back. Those without a run are refunded."""
+        for offset in offsets:
+            if (key := self._keys.pop((origin, offset), None)) is not None:
+                permit = self._permits.pop(key)
+                if permit.session == self.account.session:
+                    self.refund(permit.cost, permit.needs)
+
+    def refund(self, cost: int, needs: Sequence[Need]) -> None:
+        """Return the units of a granted task that has not started."""
+        for need in needs:
+            self.account.release(need.subject, need.units(cost))
+
+    def _spend(self, permit: _Permit, needs: Sequence[Need], run_ms: int, now_ms: int) -> None:
+        for need in needs if permit.session == self.account.session else ():
+            spent_ms = now_ms - max(0, run_ms - _margin_ms(need))
+            expiry_ms = expiry_of(spent_ms, 1000 * need.limit.period_s) if need.limit.per else 0
+            self.account.release(need.subject, need.units(permit.cost), expiry_ms)
+        permit.needs = [need for need in permit.needs if need not in needs]
+
+
+def _margin_ms(need: Need) -> int:
+    return min(int(1000 * need.limit.period_s * MARGIN_SHARE), MARGIN_MS_MAX)

@@ -1,0 +1,190 @@
+"""Keeps this node's places in the lines of the limits that hold its tasks back.
+
+When the dispatcher's next task does not fit into a limit, a waiter takes a place for it. The ledger reserves the
+waiter's units against everything that comes later, so cheap tasks cannot starve an expensive one. Meanwhile the node
+starts no other task of that handler, or only none of that handler and tenant if the limit is the tenant's. A shared
+limit therefore has one waiter for each node and handler, however many tenants there are. Waiters are numbered by the
+time at which their tasks were first held back, and all lines are in that order.
+
+A place whose turn has come is kept only for the waiter's *patience*, in case the task still needs a worker slot or
+another limit. The patience doubles whenever it runs out, so a task that needs several scarce things gets them together
+in the end, but a task that waits for a long time reserves nothing else.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from heapq import heapify, heappop, heappush
+from itertools import count
+
+from quorate.cluster.node.permits.account import Account
+from quorate.cluster.node.permits.needs import Need
+from quorate.cluster.node.permits.permits_table import EVERYTHING
+from quorate.cluster.values.log.queues import QueueId
+from quorate.executor.handlers.limit import TENANT
+
+PATIENCE_S, PATIENCE_MAX_S = 0.25, 60.0
+FULL_TABLE_POLL_S = 1.0
+
+
+@dataclass(slots=True, eq=False)
+class Waiter:
+    """Waits for one task.
+
+    Attributes:
+        queue: The task's queue, which is served first when the turn has come.
+        need: The limit that it waits for.
+        units: How much it needs of that limit.
+        places: The subjects in whose lines it is.
+        parked: The other queues of its handler and tenant that the dispatcher has tried since.
+        has_turn: Whether the units are available.
+        patient_until_s: When it gives up the places whose turn has come.
+        due_s: When it is examined next, unless its subject changes earlier.
+    """
+
+    number: int
+    queue: QueueId
+    need: Need
+    patience_s: float
+    units: int = 0
+    places: set[str] = field(default_factory=set)
+    parked: dict[QueueId, None] = field(default_factory=dict)
+    has_turn: bool = False
+    patient_until_s: float = math.inf
+    due_s: float = math.inf
+
+
+class Waiters:
+    """This node's waiters, at most one for each handler and tenant.
+
+    Attributes:
+        blocking: By handler, the waiter that holds back all of its tasks.
+        ready: By handler, the waiters whose turn has come, as an ordered set. The caller may remove entries.
+        woken: An ordered set of the queues that no longer wait. The caller clears it.
+    """
+
+    def __init__(self, account: Account) -> None:
+        self._account = account
+        self.blocking: dict[str, Waiter] = {}
+        self.ready: dict[str, dict[Waiter, None]] = {}
+        self.woken: dict[QueueId, None] = {}
+        self._waiters: dict[tuple[str, str], Waiter] = {}
+        self._by_subject: dict[str, dict[Waiter, None]] = {}
+        self._timers: list[tuple[float, int, Waiter]] = []  # a heap, in which some entries are outdated
+        # The number and patience of the queues that have missed a turn since they were last served.
+        self._missed: dict[QueueId, tuple[int, float]] = {}
+        self._tie_breakers = count()
+
+    def __len__(self) -> int:
+        return len(self._waiters)
+
+    def __iter__(self) -> Iterator[Waiter]:
+        return iter(list(self._waiters.values()))
+
+    @property
+    def next_poll_s(self) -> float | None:
+        return self._timers[0][0] if self._timers else None
+
+    def of(self, queue: QueueId) -> Waiter | None:
+        """Return the waiter of the queue's handler and tenant."""
+        return self._waiters.get((queue.handler, queue.tenant))
+
+    def wait(self, queue: QueueId, need: Need, cost: int, now: float, now_ms: int) -> None:
+        """Take a place for the queue's first task. If it already has a waiter, that keeps its other places for now."""
+        if (waiter := self.of(queue)) is None:
+            number, patience_s = self._missed.pop(queue, (self._account.next_position(now_ms), PATIENCE_S))
+            waiter = self._waiters[queue.handler, queue.tenant] = Waiter(number, queue, need, patience_s)
+            self._account.waiters.add(waiter.number)
+        self._unlist(waiter)
+        waiter.need, waiter.units, waiter.has_turn = need, need.units(cost), False
+        waiter.places.add(need.subject)
+        waiter.patient_until_s = now + waiter.patience_s if len(waiter.places) > 1 else math.inf
+        self._account.set_place(need.subject, waiter.number, waiter.units)
+        self._by_subject.setdefault(need.subject, {})[waiter] = None
+        if need.limit.scope != TENANT:
+            self.blocking[queue.handler] = waiter
+        self._examine(waiter, now, now_ms)
+
+    def served(self, waiter: Waiter, needs: Iterable[Need]) -> None:
+        """End a waiter whose task is being requested. That request removes its places in the lines of `needs`."""
+        waiter.places -= {need.subject for need in needs}
+        self.end(waiter)
+
+    def end(self, waiter: Waiter) -> None:
+        """Give up a waiter's places, and let the dispatcher try its queues again."""
+        self._leave(waiter, set(waiter.places))
+        self._unlist(waiter)
+        del self._waiters[waiter.queue.handler, waiter.queue.tenant]
+        self._account.waiters.remove(waiter.number)
+        waiter.due_s = math.inf
+        self.woken |= {waiter.queue: None, **waiter.parked}
+
+    def poll(self, now: float, now_ms: int) -> None:
+        """Examine the waiters whose subjects have changed or whose time has come."""
+        subjects, self._account.changed, changes = self._account.changed, set(), self._account.table.changes
+        try:
+            while changes:
+                subjects.add(changes.popleft())
+        except IndexError:  # the ledger's thread has cleared it, and adds `EVERYTHING`
+            pass
+        due: dict[Waiter, None] = {}
+        for subject in self._by_subject if EVERYTHING in subjects else sorted(subjects):
+            due |= self._by_subject.get(subject, {})
+        while self._timers and self._timers[0][0] <= now:
+            due_s, _, waiter = heappop(self._timers)
+            if waiter.due_s == due_s:
+                due[waiter], waiter.due_s = None, math.inf
+        for waiter in due:
+            self._examine(waiter, now, now_ms)
+
+    def prune(self, has_tasks: Callable[[QueueId], bool]) -> None:
+        """Forget the missed turns of queues that were emptied, and outdated timers."""
+        self._missed = {queue: each for queue, each in self._missed.items() if has_tasks(queue)}
+        if len(self._timers) > 2 * len(self._waiters):
+            self._timers = [timer for timer in self._timers if timer[2].due_s == timer[0]]
+            heapify(self._timers)
+
+    def _examine(self, waiter: Waiter, now: float, now_ms: int) -> None:
+        if now >= waiter.patient_until_s:
+            waiter.patience_s = min(2 * waiter.patience_s, PATIENCE_MAX_S)
+            if waiter.has_turn:
+                self._missed[waiter.queue] = waiter.number, waiter.patience_s
+                self.end(waiter)
+                return
+            self._leave(waiter, waiter.places - {waiter.need.subject})
+            waiter.patient_until_s = math.inf
+        turn_s = math.inf if waiter.has_turn else self._turn_s(waiter, now, now_ms)
+        if turn_s <= now:
+            waiter.has_turn, waiter.patient_until_s, turn_s = True, now + waiter.patience_s, math.inf
+            self.ready.setdefault(waiter.queue.handler, {})[waiter] = None
+        if (due_s := min(turn_s, waiter.patient_until_s)) < waiter.due_s:
+            waiter.due_s = due_s
+            heappush(self._timers, (due_s, next(self._tie_breakers), waiter))
+
+    def _turn_s(self, waiter: Waiter, now: float, now_ms: int) -> float:
+        """Return when the waiter's turn comes if nothing changes but the time."""
+        account, subject = self._account, waiter.need.subject
+        if (missing := waiter.units - account.free(waiter.need, now_ms, waiter.number)) <= 0:
+            return now
+        if not account.table.has_room_for(subject):
+            account.request_upkeep()
+            return now + FULL_TABLE_POLL_S
+        expiry_ms = account.table.usage(subject).expiry_ms(missing, now_ms)
+        return math.inf if expiry_ms is None else now + (expiry_ms - now_ms) / 1000
+
+    def _leave(self, waiter: Waiter, subjects: set[str]) -> None:
+        waiter.places -= subjects
+        for subject in sorted(subjects):
+            self._account.set_place(subject, waiter.number, 0)
+
+    def _unlist(self, waiter: Waiter) -> None:
+        handler = waiter.queue.handler
+        if self.blocking.get(handler) is waiter:
+            del self.blocking[handler]
+        for lists, name in ((self.ready, handler), (self._by_subject, waiter.need.subject)):
+            if (listed := lists.get(name)) is not None:
+                listed.pop(waiter, None)
+                if not listed:
+                    del lists[name]
