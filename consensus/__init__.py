@@ -1,7 +1,12 @@
 """A Raft group that issues unique keys, grants claims on them and records which were executed.
 
-A *key* is an integer that identifies a piece of work, and a *claim* is the exclusive right to do that work. The
-replicated state is called the *ledger*, and applications can add their own tables to it.
+- The *ledger* is the state that Raft replicates. It consists of *tables*, and applications can add their own.
+- A *key* is an integer that identifies a piece of work, such as a task. A *unique value* is an idempotency key, which
+  the ledger can bind to a key.
+- A *session* is the period in which a node may hold claims. It stays open while the node renews its *lease*.
+- A *claim* gives one session the exclusive right to run a key. A *mark* records that the key is *executed*: finished,
+  with any outcome. A key is *in doubt* if an operator must decide whether its run took effect.
+- A *barrier* is a command that changes nothing. Once it returns, the local replica has every earlier change.
 
 Start with `KeyService`. The package is independent of tasks and Kafka. Names are imported lazily, so using a ledger
 table loads neither the Raft library nor `cryptography`, and does not require Linux.

@@ -3,8 +3,7 @@
 Calls share Raft entries, so a value that cannot be encoded would otherwise fail other callers' calls too. Each function
 returns the value in the form that the ledger needs, or raises `InvalidArgument`.
 
-`KeyService` is the API of the *ledger*, the Raft-replicated record of work items, which have integer *keys*. The
-parameter `name` is the argument's name in the error message.
+The parameter `name` is the argument's name in the error message.
 """
 
 from __future__ import annotations

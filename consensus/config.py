@@ -1,8 +1,4 @@
-"""The validated settings of a ledger node.
-
-The *ledger* is the state that the Raft group replicates. Each node holds a *session* in it, which it must renew within
-a *lease*. *Marks* are the entries that record work as executed.
-"""
+"""The validated settings of a ledger node."""
 
 from __future__ import annotations
 

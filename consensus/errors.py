@@ -1,7 +1,4 @@
-"""The exceptions of the key service. A refused call had no effect; a call with an unknown outcome may have had one.
-
-`KeyService` is the API of the *ledger*, the Raft-replicated state that issues task keys (IDs) and records outcomes.
-"""
+"""The exceptions of the key service. A refused call had no effect; a call with an unknown outcome may have had one."""
 
 from __future__ import annotations
 
@@ -33,7 +30,7 @@ class InvalidArgument(Refused, TypeError, ValueError):
 
 
 class NoQuorum(Refused):
-    """No quorum (a majority of the voters) was reachable before the deadline, and the call had no effect.
+    """No quorum was reachable before the deadline, and the call had no effect.
 
     It is safe to retry. If the error persists, start the members that are down or repair the network between them.
     """

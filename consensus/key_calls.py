@@ -2,10 +2,6 @@
 
 The blocking form carries the full docstring. It lists only the errors that are specific to the call; `KeyService`
 documents those that every call can raise. `operations.py` turns each call into a ledger command.
-
-The *ledger* is the state that Raft replicates. It issues *keys*, integers that identify pieces of work. A node *claims*
-a key to get the exclusive right to run it, and *marks* it as executed afterwards. Claims belong to the node's
-*session*, which ends if the node does not renew its lease.
 """
 
 from __future__ import annotations

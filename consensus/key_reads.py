@@ -1,17 +1,12 @@
 """The methods of `KeyService` that read the local replica. They never wait, and the replica may lag.
 
-`KeyService` is one member of the Raft group that replicates the *ledger*, which tracks tasks by their *keys* (integer
-IDs). Before a node runs a task, it *claims* the key, which gives it the exclusive right to do so. The claim belongs to
-the node's *session*, which is closed if the node stops renewing its lease. Afterward the key is recorded as executed,
-or as *in doubt* if it is unknown whether the task had its effect.
-
 Any thread may read while the Raft thread applies entries. Each read consists of a few operations that are atomic under
 the GIL, and the ledger never mutates a value that it has returned. Separate reads may see different states. A read
 after `KeyService.barrier` sees everything that was committed before that call.
 
 The ledger also stores:
 
-- *Bindings*, each of which ties an idempotency key, called a *unique value*, to a task's key.
+- *Bindings*, each of which ties a unique value to a task's key.
 - The *share* that each session holds of a *total*, a cluster-wide limit.
 - Possible *double effects*, which are tasks that may have run twice.
 

@@ -1,9 +1,6 @@
 """The public `KeyService`: starting, stopping and membership changes.
 
-The service uses Raft to replicate the *ledger*, which records the keys that were issued, claimed and executed. A *key*
-is the integer ID of a task. A *claim* is the right to run a key, and belongs to a node's *session*, which stays open
-while the node renews its lease. A *barrier* is a command that changes nothing; once it returns, the local replica has
-every earlier change.
+The service is one member of the Raft group that replicates the ledger.
 
 The replicated calls are in `key_calls.py`, and the reads of the local replica are in `key_reads.py`. The ledger and the
 log belong to the thread in `replica/raft_thread.py`.

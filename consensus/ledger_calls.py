@@ -1,8 +1,7 @@
 """Sends operations to the Raft thread, combines their results, and repeats calls with an unknown outcome.
 
-An *operation* is a command for the ledger, the state that Raft replicates, together with the decoder of its answer.
-*Keys* are the integer task IDs that it names. A call has an unknown outcome if it was proposed but not answered in
-time. Repeating it under its call ID takes effect at most once.
+An *operation* is a command for the ledger, together with the decoder of its answer. A call has an unknown outcome if it
+was proposed but not answered in time. Repeating it under its call ID takes effect at most once.
 
 A call with more keys than fit in one log entry is sent in parts, which may end differently. The call is refused only if
 every part was refused. If some parts failed and others took effect or may have, its outcome is unknown. Repeating such

@@ -1,11 +1,5 @@
 """Encodes each call of `KeyService` as a command for the ledger, and decodes the ledger's answer.
 
-The *ledger* is the state that Raft replicates. It tracks tasks by their *keys*, which are integer IDs. A node reserves
-keys for new tasks. Before it runs a task, it *claims* the key, which gives its *session* (its lease in the ledger) the
-exclusive right to do so. Afterward, `execute` *marks* the key as executed. If it is unknown whether a run had its
-effect, the key is put *in doubt* until an operator decides. To deduplicate tasks, `bind` ties an idempotency key,
-called a *unique value*, to a task's key.
-
 Each public function validates its arguments and returns an `Operation`, which the caller sends. An invalid call thus
 raises in the caller and is never proposed. Answers follow the order of the requested keys, including duplicates.
 `KeyService`, the simulator and the benchmarks share this module.

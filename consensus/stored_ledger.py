@@ -1,8 +1,5 @@
 """Reads, saves and restores a ledger without a running node.
 
-The *ledger* is the state that Raft replicates. It records which *keys* (integer task IDs) have been reserved and
-executed, and the *bindings* of unique values (idempotency keys) to keys.
-
 This module is for recovery after a quorum of the disks is lost. Raft cannot recover from that, because the surviving
 node may lack calls that had succeeded. An operator must decide to restore, and every entry in the survivor's log then
 counts as committed.

@@ -1,8 +1,6 @@
 """The statistics and session views that `KeyService` returns.
 
-`KeyService` is one member of the Raft group that replicates the *ledger*. A *key* is the integer ID of a task, and a
-*claim* is the right to run it. A *session* is the period in which a node may hold claims. A key is *in doubt* if it is
-unknown whether its run had its effect, and a *double effect* means that a task may have run twice.
+A *double effect* means that a task may have run twice.
 """
 
 from __future__ import annotations

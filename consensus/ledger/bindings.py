@@ -1,8 +1,5 @@
 """The table that binds unique values to keys, so that all submits with the same value create one task.
 
-This is one table of the ledger, the state that Raft replicates. A *unique value* is an idempotency key that the
-submitter chooses, and a *key* is the integer ID of a task.
-
 A binding lasts until its time has passed *and* its key has been executed, so a task that waits for days keeps its
 value. The current time comes from the entry being applied. A wrong clock can therefore end a binding early or late, but
 does so on every node.

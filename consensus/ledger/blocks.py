@@ -1,7 +1,6 @@
 """The table that allocates blocks of keys by advancing a counter, so that no key is ever allocated twice.
 
-This is one table of the ledger, the state that Raft replicates. A *key* is the integer ID of a task. A node reserves a
-block of keys under its open session, so that most submits need not wait for Raft.
+A node reserves a block of keys under its open session, so that most submits need not wait for Raft.
 """
 
 from __future__ import annotations

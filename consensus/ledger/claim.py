@@ -1,10 +1,9 @@
 """A claim on a task, and the rules that decide who may run the task next.
 
 Kafka may deliver a task's record more than once, and to different nodes. So that only one of them runs it, a node first
-asks the *ledger*, the state that Raft replicates, for a *claim* on the task's *key*, its integer ID. The claim belongs
-to the node's *session*, which is closed if the node stops renewing its lease. Another node may then take the claim
-over. Since the task may already have run, that node first calls the task's *check*: a user's function that reports
-whether the effect, such as a payment, has happened.
+asks the ledger for a *claim* on the task's key. The claim belongs to the node's session, which is closed if the node
+stops renewing its lease. Another node may then take the claim over. Since the task may already have run, that node
+first calls the task's check.
 
 Each granted claim gets the next attempt number. When an attempt fails, its retry is a new Kafka record, whose field
 `after` is the number of the failed attempt. In a task's first record, `after` is 0. Comparing these numbers reveals a

@@ -1,7 +1,6 @@
-"""Stores the claims of the *ledger*, the state that Raft replicates.
+"""Stores the claims of the ledger.
 
-A *claim* (`claim.py`) gives a session, which is a running node, the right to run the task with a given integer key.
-Claims are stored in two forms:
+A claim (`claim.py`) is stored in one of two forms:
 
 - The general form is a *row* of two integers, `(attempts, session_flags)`. `attempts` packs the numbers of the current
   attempt and of the last failed one, and `session_flags` packs the session and some flags.

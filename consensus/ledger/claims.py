@@ -1,8 +1,6 @@
 """The table of claims, which ensures that only one node at a time runs a task.
 
-This is one table of the *ledger*, the state that Raft replicates. Before a node runs a task that must not run twice,
-it claims the task's *key*, an integer ID. The claim belongs to the node's *session*, which is closed if the node stops
-renewing its lease. The table applies five commands:
+Before a node runs a task that must not run twice, it claims the task's key. The table applies five commands:
 
 - `CLAIM` asks for the right to run keys. Each key comes with `after`, the number of its last failed attempt, or 0 for
   a first run. A granted claim is in the state `HELD`. If its session is closed, another session can take it over.

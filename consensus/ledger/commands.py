@@ -1,8 +1,5 @@
 """The ledger's commands and their encoding.
 
-The *ledger* is the state that Raft replicates. It tracks tasks by their *keys*, which are integer IDs. A *session* is
-the period in which a node may hold *claims*, the rights to run keys.
-
 A Raft entry is `[version, proposer, seq, answered_below, time_ms, [command, ...]]` in msgpack:
 
 - `proposer` is a random number below 2^63 that identifies one process. Together with `seq` it identifies the entry, so

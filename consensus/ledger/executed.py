@@ -1,7 +1,6 @@
 """The set of executed keys and their outcomes. It only grows, and nothing expires.
 
-This is one table of the ledger, the state that Raft replicates. A *key* is the integer ID of a task, and to *mark* it
-is to add it to this set. `Keys` is a set of keys, stored as one bitmap per shard (a fixed range of keys).
+`Keys` is a set of keys, stored as one bitmap per shard (a fixed range of keys).
 
 One sharded bitmap holds all executed keys. Most keys end as `DONE`, so only the other outcomes have an additional
 bitmap each. A million cancelled keys thus cost bits rather than objects. `marks.py` decides which keys a command may

@@ -1,8 +1,8 @@
 """The replicated state machine, which applies Raft log entries to the ledger. It uses no clock, randomness or I/O.
 
-The *ledger* records which tasks have been reserved, claimed and executed. It is divided into *tables*, each of which
-owns a part of the state and the commands that change it. A log entry is a batch of commands. The machine passes each
-command to its table and collects the answers. An unknown, malformed or invalid command is refused and changes nothing.
+The ledger is divided into *tables*, each of which owns a part of the state and the commands that change it. A log entry
+is a batch of commands. The machine passes each command to its table and collects the answers. An unknown, malformed or
+invalid command is refused and changes nothing.
 
 A process that gets no answer proposes its entry again, so the log may contain an entry twice. Each entry therefore
 names the process that proposed it (`proposer`) and has a sequence number (`seq`). The sessions table keeps a record,

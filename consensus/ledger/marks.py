@@ -1,11 +1,9 @@
 """Marks tasks as executed, and detects tasks that may have run twice.
 
-The *ledger*, the state that Raft replicates, knows a task by its *key*, an integer ID. When the task has ended, this
-table of the ledger *marks* the key as executed, permanently.
+When a task has ended, this table of the ledger *marks* its key as executed, permanently.
 
-A node can *claim* a key to get the exclusive right to run it. Each new claim of a key has the next attempt number. The
-claim belongs to the node's *session*, which is closed if the node stops renewing its lease. The node may still be
-running the task, however. Suppose that node A loses its session during attempt 1, and then reports the task as done:
+Each new claim of a key has the next attempt number. A node whose session was closed may still be running a task that it
+claimed. Suppose that node A loses its session during attempt 1, and then reports the task as done:
 
 - If no node has claimed the key since, the key is marked, and the report is called *late*.
 - If node B has taken the key over with attempt 2, the report is *overtaken*. The key stays unmarked until B reports
@@ -52,8 +50,7 @@ class CancelKind(enum.IntEnum):
 
     Attributes:
         CANCELLED: The key is cancelled, by this call or an earlier one.
-        RUNNING: The key was not cancelled, because it is claimed or in doubt (waiting for an operator to decide
-            whether the task took effect).
+        RUNNING: The key was not cancelled, because it is claimed or in doubt.
         TOO_LATE: The key had already been executed with another outcome.
     """
 

@@ -1,7 +1,7 @@
 """The ledger's table of the Raft group's voting members, as of the last applied change.
 
-The *ledger* is the state that Raft replicates. The leader validates a change against the current members before it
-appends it to the log, so this table checks only the format.
+The leader validates a change against the current members before it appends it to the log, so this table checks only the
+format.
 """
 
 from __future__ import annotations

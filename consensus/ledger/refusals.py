@@ -1,7 +1,7 @@
 """Encodes a refused command's answer as `{"refused": message}`, with a `code` if programs must react to it.
 
-The *ledger*, the state that Raft replicates, answers every command. Each replica stores the answers for a while, so
-that a command that is proposed twice gets the same answer.
+The ledger answers every command. Each replica stores the answers for a while, so that a command that is proposed twice
+gets the same answer.
 
 A stored answer must have the same size on every replica, because replicas discard old answers at a size limit and must
 all discard the same ones. Some replicas may still run version 0.1, which has no codes. The code is therefore removed

@@ -1,10 +1,10 @@
 """The table of sessions, which also ensures that each Raft log entry takes effect at most once.
 
-This is one table of the *ledger*, the state that Raft replicates. It solves three problems.
+The table solves three problems.
 
-**A node can die while it holds claims**, the exclusive rights to run tasks. Claims therefore belong to a numbered
-*session*, which is open until a `CLOSE_SESSION` command, or until its node opens the next one. A closed session stays
-in the table, where operators can see it, until it has no claims left.
+**A node can die while it holds claims**. Claims therefore belong to a numbered *session*, which is open until a
+`CLOSE_SESSION` command, or until its node opens the next one. A closed session stays in the table, where operators can
+see it, until it has no claims left.
 
 **A log entry can be proposed twice**, if the sender did not get its result. Each entry carries `proposer`, the random
 ID of the sending process, and a sequence number, `seq`. For each node, the table keeps an `Incarnation`: a record of

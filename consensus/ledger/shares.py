@@ -1,8 +1,5 @@
 """The table that divides cluster-wide totals, such as a handler's concurrency limit, among the sessions.
 
-This is one table of the ledger, the state that Raft replicates. A *session* represents a running node, and is closed
-when that node's lease expires.
-
 A session states how much it wants to *hold*, and how much it could use (*wanted*). It gets no more than is free, so in
 any order of requests the open sessions together never acquire more than the total. A session gives back by asking to
 hold less, and a closed session holds nothing.

@@ -1,8 +1,6 @@
 """The ledger's state machine without a log, peers or a disk, for application tests.
 
-The *ledger* is the state that a cluster replicates with Raft. It issues *keys* (integer task IDs), binds *unique
-values* (idempotency keys) to them, grants *claims* (the right to run a key) to a node's *session*, and *marks* keys as
-executed. Here each command is applied immediately, in the caller's thread.
+Each command is applied immediately, in the caller's thread.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """The interface through which another package adds its own replicated table to the ledger.
 
-The *ledger* is the state that Raft replicates to every node. Its built-in tables track the nodes' sessions, issue
-*keys* (integer task IDs), and record which keys have been executed.
+The ledger's built-in tables track the nodes' sessions, issue keys, and record which keys have been executed.
 
 A table changes only through commands. It uses no clock, randomness or I/O, so that all nodes agree, and it reaches the
 built-in tables through the `Context`. It validates a command completely before it changes anything.

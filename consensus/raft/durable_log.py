@@ -1,7 +1,7 @@
 """Stores Raft log entries on disk, and holds back their acknowledgments until they are stored.
 
-The *journal* is the Raft log on disk. It can *write* entries, after which they survive a crash of the process, or
-*sync* them, after which they also survive a power failure.
+The journal can *write* entries, after which they survive a crash of the process, or *sync* them, after which they also
+survive a power failure.
 
 The node adds entries and queues acknowledgments as messages arrive, and then calls `DurableLog.flush`. That stores all
 new entries together, and only then sends the acknowledgments. By default, it always syncs. With `--sync interval`, it

@@ -1,11 +1,11 @@
 """Merges ledger calls of the same kind into one command, and gives each call its part of the answer.
 
-The *ledger* is the state that Raft replicates. A log entry holds several commands for it, and each gets one answer.
+A log entry holds several commands for the ledger, and each gets one answer.
 
-Three kinds of call (claim, release and fail) consist of `(key, attempt number)` pairs, where a *key* is the integer ID
-of a task. One command with 32 such pairs is much cheaper to apply than 32 commands with one, so calls of the same kind
-are merged, unless a key would appear twice. The answer is a flat list with the same number of values for each key, in
-key order. The values for one key are a *row*, and each call gets the rows of its own keys.
+Three kinds of call (claim, release and fail) consist of `(key, attempt number)` pairs. One command with 32 such pairs
+is much cheaper to apply than 32 commands with one, so calls of the same kind are merged, unless a key would appear
+twice. The answer is a flat list with the same number of values for each key, in key order. The values for one key are a
+*row*, and each call gets the rows of its own keys.
 
 Calls of the same kind on the same key keep their order. Calls of different kinds are concurrent and have no defined
 order. If the ledger refuses a merged command, none of its calls has taken effect, and each is proposed again on

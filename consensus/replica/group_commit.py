@@ -1,9 +1,8 @@
 """Batches calls to the ledger into Raft entries and distributes the answers. It does no I/O and reads no clock.
 
-The *ledger* is the state that Raft replicates, and a *call* is one command for it with a deadline and a callback. Calls
-wait in a queue until this node has a *session*, a lease that the ledger grants. They also accumulate while earlier
-entries are in flight, so a busy node commits many calls together and an idle node commits each one immediately. Calls
-of the same kind are merged into one command (`command_batch.py`).
+Calls wait in a queue until this node has a session. They also accumulate while earlier entries are in flight, so a busy
+node commits many calls together and an idle node commits each one immediately. Calls of the same kind are merged into
+one command (`command_batch.py`).
 
 An entry is identified by `proposer`, the random ID of this process, and a sequence number, `seq`. An unanswered entry
 is resent automatically under the same ID. This is safe, because the ledger applies an entry only once, and stores its

@@ -1,7 +1,6 @@
 """Tracks session leases on the monotonic clock. The caller passes the time.
 
-A *session* is the period in which a node may hold the rights to run tasks. Once it is closed, other nodes can take
-those tasks over.
+Once a session is closed, other nodes can take over its tasks.
 
 A node renews its session through the log. The leader notes when it saw each renewal, and closes a session that has not
 been renewed for `lease_s` plus a margin. A new leader gives every session a full lease. Wall clocks play no part.

@@ -1,8 +1,7 @@
 """The thread that owns a replica: its log, ledger, calls in flight and session.
 
-A *replica* is one Raft node with its copy of the *ledger*, the replicated state. A *call* is a command for the ledger
-with a deadline and a callback. The node's *session*, a lease that the ledger grants, must be open before its calls can
-take effect.
+A *replica* is one Raft node with its copy of the ledger. The node's session must be open before its calls can take
+effect.
 
 The Raft algorithm comes from the pysyncobj library, whose node object is `replica.raft.library`. A *tick* is one
 iteration of its event loop, and `_step` runs one.

@@ -1,7 +1,7 @@
 """One member of the Raft group. It connects the Raft algorithm, the ledger and this process's calls, without threads.
 
-The *ledger* is the state that Raft replicates. A *call* is a command for the ledger, with a deadline and a callback,
-`end`, that receives the answer or the error. Each kind of command has a number, its *opcode*.
+A *call* is a command for the ledger, with a deadline and a callback, `end`, that receives the answer or the error. Each
+kind of command has a number, its *opcode*.
 
 The thread that owns the replica queues calls with `add`, and runs `step` in a loop. Each step, or *tick*, turns queued
 calls into log entries if a leader is known, advances Raft (`raft_node.py`), and answers the calls whose entries were
@@ -9,7 +9,7 @@ applied. `raft.library` holds Raft's basic state, such as the term, the leader a
 
 Ticks also do the periodic work:
 
-- They open and renew this node's *session*, the lease that it needs for its calls. The leader closes expired sessions.
+- They open and renew this node's session, which it needs for its calls. The leader closes expired sessions.
 - They ping the peers with this node's status, version and state hashes, which reveal a replica that has diverged.
 - They take snapshots and compact the log.
 

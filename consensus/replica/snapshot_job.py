@@ -1,9 +1,9 @@
 """Takes a snapshot incrementally, a few milliseconds per tick, while commits continue.
 
-The ledger (the replicated state) is frozen at one index with copy-on-write. Each tick of the Raft loop serializes a few
-*sections*, named pieces of that state, and passes them to a background executor for writing. The last background job
-flushes and renames the file, and deletes all but the newest two snapshots. Only then does the log drop the entries that
-the snapshot covers.
+The ledger is frozen at one index with copy-on-write. Each tick of the Raft loop serializes a few *sections*, named
+pieces of that state, and passes them to a background executor for writing. The last background job flushes and renames
+the file, and deletes all but the newest two snapshots. Only then does the log drop the entries that the snapshot
+covers.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Creates, validates and opens a node's data directory.
 
-The directory holds the *journal* (the Raft log, in segment files), the snapshots, two *vote slots* (redundant files
-with the term and vote), and a *reserve* file that is deleted to free space on a full disk.
+The directory holds the journal's segments, the snapshots, the two vote slots, and a *reserve* file that is deleted to
+free space on a full disk.
 
 The file `identity` is written last during the first start. Once it exists, the vote slots and the journal must exist
 too. If one is missing, the node refuses to start instead of recreating it, and the error ends with the advice in

@@ -35,7 +35,7 @@ from quorate.consensus.errors import DataDirectoryError
 
 FORMAT_VERSION = 2  # format 1 had the two files `journal` and `vote`, without headers
 RECORD_BYTES_MAX = 1 << 24  # entries are below 64 KiB, so a length above this is corrupt
-# The advice in error messages about a damaged directory. The ledger is the state that Raft replicates.
+# The advice in error messages about a damaged directory.
 REJOIN_ADVICE = "move the data directory away and restart the node, which then copies the ledger from the other nodes"
 
 LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order

@@ -1,7 +1,7 @@
 """Creates the journal's segment files, and reads and repairs them at startup.
 
-The *journal* is the Raft log on disk. The *vote slots* are two small files that store a `Vote`: the term and vote, the
-numbers of the oldest and newest segment, and how far the newest was flushed.
+The *vote slots* are two small files that store a `Vote`: the term and vote, the numbers of the oldest and newest
+segment, and how far the newest was flushed.
 
 Segments are numbered consecutively and named `journal-<number>-<first index>.seg`. The index alone would be ambiguous,
 because after a truncation two segments can start at the same index. The vote slots record which numbers must exist, so

@@ -1,7 +1,6 @@
 """Writes, reads and receives snapshot files, and keeps the newest two.
 
-A snapshot is a copy of the *ledger*, the state that Raft replicates. The *journal* is the Raft log on disk, and a log
-entry is `(command, index, term)`.
+A snapshot is a copy of the ledger. A log entry is `(command, index, term)`.
 
 A file `snapshot-<index>-<term>` has a header, sections, and finally the SHA-256 of all preceding bytes. A section is a
 u64 length, u32 CRC32C, u16 name length, u16 version, the name and the data. The first section, `head`, has the last two

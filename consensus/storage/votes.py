@@ -1,7 +1,5 @@
 """Stores the Raft term, the vote and the extent of the journal in two redundant slots.
 
-The *journal* is the Raft log, stored in numbered *segment* files.
-
 The *slots* are the files `vote.0` and `vote.1`. Each has a header and the checksummed body `[counter, term, vote, first
 segment, last segment, synced bytes]`. They are overwritten and flushed one after the other, so one is always intact.
 Losing one slot is harmless, because nothing is sent until both are written. If both are corrupt, the node refuses to

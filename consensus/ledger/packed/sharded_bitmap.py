@@ -1,8 +1,8 @@
 """A set of 63-bit keys, split into shards of 2^26 keys so that no single operation takes long.
 
-The replicated ledger stores the keys (integer IDs) of executed tasks in a `ShardedBitmap`. A key's high bits are its
-shard's *number*, and the shard stores only the *low* 26 bits. A batch of keys to add or look up is passed as `Keys`, a
-plain dict with one bitmap (a *part*) per shard. The functions at the top are conversions and set operations for `Keys`.
+The ledger stores the keys of executed tasks in a `ShardedBitmap`. A key's high bits are its shard's *number*, and the
+shard stores only the *low* 26 bits. A batch of keys to add or look up is passed as `Keys`, a plain dict with one bitmap
+(a *part*) per shard. The functions at the top are conversions and set operations for `Keys`.
 
 The set is sharded because pyroaring holds the GIL during each call, which stalls all other threads. Copying a single
 bitmap of a billion keys takes 0.8 s, and copying a half-full shard of 2^32 keys still takes 95 ms. A shard of 2^26 keys
