@@ -1,5 +1,16 @@
 """Declare handlers and run them in worker processes. This package depends on neither Kafka nor Raft.
 
+- A *handler* is a function that runs tasks, and a *batch handler* takes many tasks in one call. A handler's *check*
+  reports whether a task's side effect has already happened.
+- A *source* is a set of handlers that are loaded together, such as Python modules, a plugin or a jar.
+- A *runner* is a worker process or a remote worker. It has a *slot* for each task that it can run concurrently. The
+  runners of a *pool* have the same source and the same *form*: one task at a time, threads or an event loop.
+- A *lane* is one of four classes of tasks: CPU-bound or I/O-bound, and short or long. A *label* is the lane that
+  measurements have chosen. A *kind* is a named subset of a handler's tasks with its own label.
+- The *reserve* is the slots of a pool that long tasks may not use.
+- A *lease* is a numbered, time-limited permission to run tasks that must not run on two nodes concurrently.
+- The *owner thread* runs the executor's main loop. The *fork server* is a helper process that forks the workers.
+
 `Executor` is imported on first use, so that handler modules and clients start without loading the scheduler.
 """
 

@@ -1,15 +1,15 @@
 """`Executor`, the package's public API: it accepts tasks or functions and reports one outcome for each.
 
-One background thread, the *owner thread* (`owner_thread.py`), owns all scheduling state. The methods here only pass it
+One background thread, the owner thread (`owner_thread.py`), owns all scheduling state. The methods here only pass it
 tasks and commands through its inbox, the `Intake`, so they may be called from any thread. Callbacks run on the owner
 thread and must not block.
 
 A task takes this path:
 
-1. The caller passes it to `offer`, with an ID of the caller's choice, its `seq`. The task names a *handler*, the
-   function to run. `submit` does the same for a plain function, and returns a future.
-2. It waits in a *lane*, a queue for tasks of similar cost: short or long, and CPU-bound or I/O-bound.
-3. A *runner*, which is a worker process or a remote worker, runs it.
+1. The caller passes it to `offer`, with an ID of the caller's choice, its `seq`. The task names a handler. `submit`
+   does the same for a plain function, and returns a future.
+2. It waits in a lane.
+3. A runner runs it.
 4. Its outcome is passed to a callback, or to its future.
 """
 

@@ -1,11 +1,11 @@
 """Implements the `Executor` methods that involve several components, such as `stop`, `cancel` and `statistics`.
 
-`Executor` queues each call for the *owner thread*, which runs its main loop and owns all scheduling state. A command
-never blocks: work that cannot be done immediately is completed in later turns of that loop.
+`Executor` queues each call for the owner thread. A command never blocks: work that cannot be done immediately is
+completed in later turns of the main loop.
 
-A task first waits in the scheduler's backlog, and is then sent to a *runner* (a worker process or remote worker), where
-it may wait again before it starts. A command can end a task in the backlog immediately, but for a task that was sent it
-has to ask the runner. A task that is given back to the caller without having started ends as RETURNED.
+A task first waits in the scheduler's backlog, and is then sent to a runner, where it may wait again before it starts. A
+command can end a task in the backlog immediately, but for a task that was sent it has to ask the runner. A task that is
+given back to the caller without having started ends as RETURNED.
 
 Callers identify a task by the `seq` that they chose. Runners know it by the task number that it gets when it is sent.
 """
@@ -111,7 +111,7 @@ class OwnerCommands:
             self._outcomes.end(task, Status.RETURNED)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Set or renew the node's *lease*, a numbered permission to run tasks until the time `until_s`.
+        """Set or renew the node's lease, until the time `until_s`.
 
         A task may require a particular lease. When the lease changes, queued tasks that require a different one end as
         RETURNED.

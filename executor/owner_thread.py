@@ -1,7 +1,7 @@
 """The executor's main loop. It runs on the *owner thread*, which owns all of the executor's mutable state.
 
-The scheduler decides which task runs where, and this loop connects it to the worker processes (*runners*). Each
-iteration of the loop, called a *turn*, does the following:
+The scheduler decides which task runs where, and this loop connects it to the runners. Each iteration of the loop,
+called a *turn*, does the following:
 
 1. Wait until a runner or another thread has sent something, or a timer is due.
 2. Handle the runners' messages and exits. A runner that sends an invalid message is killed.

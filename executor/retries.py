@@ -1,8 +1,8 @@
 """Decides whether and when a failed task is retried, from its handler's policy and its earlier failures.
 
-A *handler* is a task function, and its policy is a `Retry`. A policy consists of *rules*: a default rule, and one for
-each exception class in `on` or `never`. Each rule counts its own failures, so that worker crashes and an overloaded
-service have separate limits. Delays have full jitter, so that tasks that failed together are not retried together.
+A handler's policy is a `Retry`. A policy consists of *rules*: a default rule, and one for each exception class in `on`
+or `never`. Each rule counts its own failures, so that worker crashes and an overloaded service have separate limits.
+Delays have full jitter, so that tasks that failed together are not retried together.
 
 `decide` runs outside the workers, in a process that does not import user code. It therefore receives a `Fault` instead
 of the exception. `Fault.classes` has the names of the exception's class and its bases, most specific first, and the

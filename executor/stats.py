@@ -1,8 +1,4 @@
-"""The statistics and status reports that an `Executor` returns about its lanes, handlers, runners and tasks.
-
-A *lane* is one of four classes of tasks: CPU or I/O, short or long. A *runner* is a worker process or a remote worker.
-A *check* is a function that tells whether a task's effect has already happened.
-"""
+"""The statistics and status reports that an `Executor` returns about its lanes, handlers, runners and tasks."""
 
 from __future__ import annotations
 

@@ -139,7 +139,7 @@ class SubmittedRuns:
     def _may_repeat(self, task: Task) -> bool:
         """Return whether a task may run again after another task made its batch fail or its worker exit.
 
-        Only a batch handler (one that takes several tasks per call) restricts this: it must be at-least-once.
+        Only a batch handler restricts this: it must be at-least-once.
         """
         declared = self._handlers.get(task.handler)
         if declared is None or declared.batch is None:

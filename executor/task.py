@@ -2,10 +2,6 @@
 
 Tasks, samples and outcomes are named tuples, because hundreds of thousands are created per second and a frozen
 dataclass costs five times as much.
-
-The *executor* is the part of a node that schedules tasks and runs them in *runners*: worker processes or remote
-workers. A *lease* is a time-limited permission to run tasks that must not run on two nodes concurrently. A *check* is a
-function that tells whether a task's effect has already happened, so that the task need not run again.
 """
 
 from __future__ import annotations

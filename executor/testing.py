@@ -15,8 +15,6 @@ def test_the_check_finds_a_payment() -> None:
     testing.run(pay, "order-7", 100, key=7)
     assert testing.check(pay, "order-7", 100, key=7).answer is checks.Answer.DONE
 ```
-
-A *check* is the function of an exactly-once handler that tells whether a task's effect has already happened.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ A node keeps its backlog outside the executor, and offers it only the tasks that
 handler's tasks to offer is that handler's *room*. It is computed on demand from a `Snapshot` of the scheduler, plus the
 tasks that were offered since.
 
-Tasks run in the slots of a *pool* of worker processes. How they may use the slots depends on their measured duration.
-The rules mirror those of `scheduling/sender.py`:
+Tasks run in the slots of a pool. How they may use the slots depends on their measured duration. The rules mirror those
+of `scheduling/sender.py`:
 
 - A short task may use any slot. Several are admitted for one slot: one to run, and about 25 ms of work behind it.
 - Long tasks may use at most `long_slots` slots. The rest are short-only slots.
@@ -49,8 +49,6 @@ class Capacity:
 
     `Executor.capacity` returns a new object that accounts for every task offered so far. It does not follow later
     changes, so use it for one round of decisions, on one thread. Do not construct it yourself.
-
-    A `kind` argument is an optional name for a subset of the handler's tasks that is measured separately.
     """
 
     __slots__ = (
@@ -94,9 +92,8 @@ class Capacity:
             kind: Kind of the tasks.
 
         Returns:
-            The number of tasks. It is 0 if their slots are busy with long tasks, a concurrency or rate limit is reached,
-            the handler or its lane (its cost class) is paused, the handler is not loaded or has no workers, or memory
-            is short.
+            The number of tasks. It is 0 if their slots are busy with long tasks, a concurrency or rate limit is
+            reached, the handler or its lane is paused, the handler is not loaded or has no workers, or memory is short.
         """
         profile = self._profile(handler, kind)
         # A handler and kind is `isolated` while one of its queued tasks must run alone in a process.

@@ -1,6 +1,6 @@
 """Computes backpressure for `Executor.room`: how many more tasks a lane wants, based on seconds of queued work.
 
-A *lane* is the executor's queue for tasks of similar cost, and `slots` is the number of them that can run concurrently.
+`slots` is the number of a lane's tasks that can run concurrently.
 
 room = Q - queued, where Q = clamp(slots x BUFFER_S / mean, slots, QUEUE_TASKS_MAX). That is just enough to last until
 more tasks can be fetched. A longer queue would hold tasks that another node cannot take and that unfetched tasks cannot

@@ -1,8 +1,8 @@
 """Detects when the machine is short of memory or CPU.
 
-A *slot* is the capacity to run one task. While memory is short, the executor accepts no tasks and adds no slots. While
-CPU is short, it *closes* slots to long tasks, one at a time, and reopens them once the pressure has dropped. Each
-condition starts at a higher threshold than it ends at, to avoid flapping.
+While memory is short, the executor accepts no tasks and adds no slots. While CPU is short, it *closes* slots to long
+tasks, one at a time, and reopens them once the pressure has dropped. Each condition starts at a higher threshold than
+it ends at, to avoid flapping.
 
 High CPU pressure alone closes no slot. The executor's own thread must also *lag*, which means that the iterations of
 its main loop, called *turns*, start late.

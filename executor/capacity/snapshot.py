@@ -1,7 +1,6 @@
 """An immutable copy of the scheduler's state, from which any thread can work out how many more tasks could start.
 
-The scheduler produces a `Snapshot`, and `Capacity` (`admission.py`) does the calculation. Both count work in *slots*: a
-slot runs one task at a time, and a *pool* is a group of worker processes that provides a number of slots.
+The scheduler produces a `Snapshot`, and `Capacity` (`admission.py`) does the calculation. Both count work in slots.
 
 A task's *load* is the fraction of a slot that it uses up. A long task uses a whole slot. Short tasks can share one:
 while one of them runs, up to `HORIZON_S` (25 ms) of work may wait behind it. For example, a slot has capacity for six
@@ -20,7 +19,7 @@ HORIZON_S = 0.025  # how much work may wait behind a running short task
 OVERHEAD_S = 0.00002  # the cost of a task that its measured run time leaves out
 _SLOT_SHARING_S_MAX = 0.1  # a task that takes longer uses a whole slot, so that no other task waits behind it
 
-# A handler's name and a *kind*. A kind is an optional name for a subset of the handler's tasks.
+# A handler's name and a kind.
 HandlerKind = tuple[str, str]
 
 

@@ -1,5 +1,7 @@
 """Checks for exactly-once handlers. After a crash, a check finds out whether a task's side effect happened.
 
+A check answers done, not done or unknown. It is *fencing* if the target system also rejects a second effect.
+
 Declare one with `@handler(guarantee="exactly-once", check=checks.sql(connect))`. See docs/use/checks.md.
 
 `email` and `http` are imported on first use, because their libraries add 25 ms to the start of a worker process.

@@ -1,8 +1,5 @@
 """Calls a check and converts its return value or exception to a `CheckResult`.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It answers done, not
-done or unknown.
-
 An exception counts as unknown. `TimeLimitExceeded` and `TaskCancelled` propagate, because the worker handles them.
 """
 

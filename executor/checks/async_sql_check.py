@@ -1,8 +1,7 @@
 """`checks.async_sql`: the asynchronous version of `checks.sql`.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. This one inserts the
-task's key (its unique ID) in the same transaction as the handler's writes. The row therefore proves the effect, and its
-primary key keeps a second attempt from committing, which is called *fencing*.
+This check inserts the task's key in the same transaction as the handler's writes. The row therefore proves the effect,
+and its primary key keeps a second attempt from committing.
 """
 
 from __future__ import annotations

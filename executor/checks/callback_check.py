@@ -1,8 +1,7 @@
 """`checks.callback`: a check that calls a user-defined function.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It is *fencing* if the
-target system rejects a second effect by itself. Any other check is called only after `settle_s`, so that an effect that
-is still in transit can arrive first.
+A check is fencing if the target system rejects a second effect by itself. Any other check is called only after
+`settle_s`, so that an effect that is still in transit can arrive first.
 """
 
 from __future__ import annotations

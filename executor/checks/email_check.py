@@ -1,8 +1,7 @@
 """`checks.email`: a check that searches an IMAP mailbox for the task's Message-ID.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. This one is *observing*
-rather than *fencing*: it can see an email, but cannot prevent a second one. It is therefore called only after
-`settle_s`, when a message that was in transit should have arrived.
+This check is *observing* rather than fencing: it can see an email, but cannot prevent a second one. It is therefore
+called only after `settle_s`, when a message that was in transit should have arrived.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
 """`checks.file`: a fencing check that is based on one file per task.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It is *fencing* if it
-also keeps a second attempt from repeating the effect.
-
 `write` and `open` write a temporary file, flush it to disk and hard-link it to its final name. The file is therefore
 complete or absent, and the link fails for a second attempt, however late that arrives.
 

@@ -1,8 +1,4 @@
-"""`checks.http`: a check that asks an HTTP service whether it has processed the task's idempotency key.
-
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. It answers done, not
-done or unknown.
-"""
+"""`checks.http`: a check that asks an HTTP service whether it has processed the task's idempotency key."""
 
 from __future__ import annotations
 

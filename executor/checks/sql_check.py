@@ -1,8 +1,7 @@
 """`checks.sql`: a fencing check that inserts the task's key in the same transaction as its effect.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. Here, the row and the
-effect are committed together or not at all, so the row proves the effect. *Fencing* means that the database also
-rejects a second attempt, because the key (the task's ID) is unique. Any DB-API driver works.
+The row and the effect are committed together or not at all, so the row proves the effect. The database also rejects a
+second attempt, because the key is unique. Any DB-API driver works.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The SQL statements of the check `checks.sql`, and driver-independent inspection of connections.
 
-A *check* reports whether an interrupted attempt of a task took effect. With this one, the handler (task function) calls
-`mark()`, which inserts a row with the task's *key* (its ID) in the handler's own transaction. After a crash, the row
-shows whether the transaction was committed. A *scope* is a name that separates clusters which share the table.
+The handler calls `mark()`, which inserts a row with the task's key in the handler's own transaction. After a crash, the
+row shows whether the transaction was committed. A *scope* is a name that separates clusters which share the table.
 
 Every value in a statement is an integer, a validated scope or a validated table name. The statements therefore need no
 placeholders, whose syntax differs between drivers. The driver matters only for detecting autocommit and SQLite, which

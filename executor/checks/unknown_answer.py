@@ -1,7 +1,7 @@
 """Converts an error in a check to an unknown answer, with credentials removed from the reason.
 
-A *check* reports whether a task's side effect has happened: done, not done or unknown. Nodes store, display and log the
-reason for the answer, and the error messages of drivers and servers often repeat their input.
+Nodes store, display and log the reason for a check's answer, and the error messages of drivers and servers often repeat
+their input.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The executor's table of everything that it can run: handlers, checks and submitted functions.
 
-Handlers are added when a *runner* (a worker process) reports that it has loaded their *source*, such as a module or a
-jar. A *submitted function* is a plain function that was passed to `Executor.submit`. A handler's *check*, which finds
-out whether a task's side effect has happened, is registered as a separate handler with its own name.
+Handlers are added when a runner reports that it has loaded their source. A *submitted function* is a plain function
+that was passed to `Executor.submit`. A handler's check is registered as a separate handler with its own name.
 """
 
 from __future__ import annotations

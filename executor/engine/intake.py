@@ -1,11 +1,11 @@
 """The inbox through which other threads pass tasks and commands, in order, to the executor's main loop.
 
-That loop runs on the *owner thread*, which an eventfd wakes. Other threads *offer* tasks and *post* commands. The
+That loop runs on the owner thread, which an eventfd wakes. Other threads *offer* tasks and *post* commands. The
 executor holds each task from its offer until its outcome is reported, and holds at most `HELD_TASKS_MAX` tasks.
 
 The intake also tells callers how many more tasks to offer, without waiting for the owner thread:
 
-- `room` answers for a *lane*, a queue for tasks of similar cost.
+- `room` answers for a lane.
 - `capacity` answers for each handler, from a `Snapshot` of the scheduler.
 
 The owner thread updates the figures for both by calling `publish`. Tasks that have been offered, but are not included
@@ -122,7 +122,7 @@ class Intake:
     def capacity(self, find: Callable[[str, str], Profile]) -> Capacity:
         """Return how many more tasks each handler wants, according to the latest snapshot and the offers since.
 
-        `find(handler, kind)` returns how such tasks are scheduled. A *kind* is a named subset of a handler's tasks.
+        `find(handler, kind)` returns how such tasks are scheduled.
         """
         with self._changed:
             offered = [each for _, counts in self._offers for each in counts]

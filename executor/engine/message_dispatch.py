@@ -1,10 +1,10 @@
-"""Routes each message from a runner (a worker process or remote worker) to the component that handles it.
+"""Routes each message from a runner to the component that handles it.
 
 `runners/messages.py` has already validated each message, so any exception here is a bug in the executor.
 
-A task is *abandoned* if its thread or coroutine could not be stopped and keeps running. If it has a *lease*, a
-time-limited right to run on this node, it must not run elsewhere until it is known to have stopped. Its runner is
-therefore *retired*: it finishes its other tasks, and then its process ends.
+A task is *abandoned* if its thread or coroutine could not be stopped and keeps running. If it has a lease, it must not
+run elsewhere until it is known to have stopped. Its runner is therefore *retired*: it finishes its other tasks, and
+then its process ends.
 """
 
 from __future__ import annotations

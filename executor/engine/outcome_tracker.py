@@ -1,9 +1,8 @@
 """Produces exactly one outcome per accepted task, from the reports and exits of runners.
 
-A *runner* is a worker process or remote worker. When it reports that tasks have ended, or exits, the tracker removes
-those tasks from the scheduler and records their outcomes. A task can be removed only once, so duplicate and late
-results are ignored. Outcomes are recorded before statistics are updated, so that a bug in the statistics cannot lose an
-outcome.
+When a runner reports that tasks have ended, or exits, the tracker removes those tasks from the scheduler and records
+their outcomes. A task can be removed only once, so duplicate and late results are ignored. Outcomes are recorded before
+statistics are updated, so that a bug in the statistics cannot lose an outcome.
 
 Two cases need more care:
 
@@ -11,8 +10,8 @@ Two cases need more care:
   already in a runner, the tracker notes the request and waits for the runner's report: the task may never have started,
   or it may have finished first, and then gets its actual outcome.
 - A runner *abandons* a task: it reports an outcome, such as a timeout, but cannot stop the task's thread or coroutine.
-  A task with a `lease` (a time-limited right to run on this node) must not run twice concurrently, and reporting its
-  outcome would let another node start it. That outcome is held back until the code stops or the runner exits.
+  A task with a `lease` must not run twice concurrently, and reporting its outcome would let another node start it. That
+  outcome is held back until the code stops or the runner exits.
 
 The caller identifies a run by its `seq`. The scheduler and the runners identify it by its `number`. The task's `key` is
 only copied into the outcome.
@@ -74,8 +73,7 @@ class OutcomeTracker:
     Many tasks succeed without a result or printed output. With `separate_done`, the tracker saves the cost of an
     `Outcome` for these, and collects only their seqs in a separate list.
 
-    A handler's *check* is a function that answers whether a task's effect has already happened. It runs like a task,
-    and `take` converts its outcome into that answer.
+    A check runs like a task, and `take` converts its outcome into that answer.
 
     Attributes:
         finished_checks: Number of checks that have finished since the start.
@@ -210,8 +208,8 @@ class OutcomeTracker:
         if self.needs_successes:
             self._report_runs(runner, {task.handler for task in tasks}, ())
         self.counts[Status.DONE] += len(tasks)
-        # Statistics are kept by handler and *kind*, a named subset of the handler's tasks. The first branch is a
-        # shortcut for tasks that all have the same handler and kind.
+        # Statistics are kept by handler and kind. The first branch is a shortcut for tasks that all have the same
+        # handler and kind.
         kinds = set(map(_HANDLER_KIND, tasks))
         if len(kinds) == 1:
             ((handler, kind),) = kinds

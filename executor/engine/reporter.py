@@ -41,7 +41,7 @@ class Reporter:
 
     def report(self, *, is_last: bool = False) -> None:
         """Make one report. `is_last` marks the executor's final report, which publishes a capacity of zero."""
-        wanted_by_lane = {} if is_last else self._scheduler.rooms()  # how many more tasks each lane (queue) wants
+        wanted_by_lane = {} if is_last else self._scheduler.rooms()  # how many more tasks each lane wants
         previous_snapshot = self._snapshot
         self._snapshot = Snapshot() if is_last else self._scheduler.snapshot()
         accepted, self.accepted = self.accepted, 0

@@ -2,7 +2,6 @@
 
 The scheduler decides what to send (`pools/instructions.py`), and these functions make the calls on the `Runner`.
 
-A *runner* is a worker process or remote worker. Its *source* is the code that it loaded at startup, such as a plugin.
 A function that is passed to `Executor.submit` is not part of any source, so a runner loads it on first use.
 """
 

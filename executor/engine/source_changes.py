@@ -1,7 +1,6 @@
 """Keeps a running executor in step with its handler code as that code is loaded, replaced and unloaded.
 
-A *source* is a unit of handler code, such as a set of modules, a plugin or a jar. Each version of a source has its own
-*runners* (worker processes).
+Each version of a source has its own runners.
 
 `SourceChanges` passes each event to `SourceVersions`, which decides which versions are active. `_synchronize` then
 applies that decision:

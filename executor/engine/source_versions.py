@@ -8,8 +8,7 @@ added without a trial replaces the old one as soon as it is ready.
 
 If two sources declare the same handler name, the source that was added first wins.
 
-A *runner* is a worker process that has loaded one version of a source. This module only decides; its caller starts and
-stops the runners.
+Each runner has loaded one version of a source. This module only decides; its caller starts and stops the runners.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Converts the check options of `@handler` to a `Check` and the `CheckTerms` that are reported to the node.
 
-A *check* tells Quorate, after a crash, whether an exactly-once task's side effect has happened. The `Check` is the
-callable, which stays in the worker, and `CheckTerms` are its settings. `settle_s` is the time to wait for a late effect
-before calling it.
+The `Check` is the callable, which stays in the worker, and `CheckTerms` are its settings. `settle_s` is the time to
+wait for a late effect before calling it.
 
 The `checks` package is imported only when a check is declared, because most programs do not need it.
 """

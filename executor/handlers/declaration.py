@@ -1,8 +1,4 @@
-"""The declaration of a handler. Workers report declarations to the node, which never loads the code.
-
-A *lane* is a queue for tasks of similar cost: short or long, and CPU-bound or I/O-bound. A handler's *check* reports,
-after a crash, whether a task's side effect has happened; exactly-once handlers need one.
-"""
+"""The declaration of a handler. Workers report declarations to the node, which never loads the code."""
 
 from __future__ import annotations
 

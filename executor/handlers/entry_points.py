@@ -3,8 +3,7 @@
     [project.entry-points."quorate.handlers"]
     thumbs = "thumbs.handlers"
 
-Only entry points that are requested by name become *sources*, the units of code that workers load. Installing a package
-therefore does not allow it to run.
+Only entry points that are requested by name become sources. Installing a package therefore does not allow it to run.
 """
 
 from __future__ import annotations

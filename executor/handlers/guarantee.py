@@ -1,8 +1,7 @@
 """Delivery guarantees, and the settings of the check that an exactly-once handler needs.
 
-After a crash, the *check* reports whether a task's side effect has happened. It is user code and stays in the worker.
-The node knows only its settings, such as when to call it. The executor runs it as a separate handler, named
-`check of NAME`, so that it is measured and scheduled independently.
+A check is user code and stays in the worker. The node knows only its settings, such as when to call it. The executor
+runs it as a separate handler, named `check of NAME`, so that it is measured and scheduled independently.
 """
 
 from __future__ import annotations

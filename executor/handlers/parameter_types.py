@@ -21,8 +21,8 @@ from quorate.executor.typed_values.repairs import Repair, attach_repairs
 class ParameterTypes:
     """The annotations of one handler.
 
-    A handler can have a *check*, a function that reports whether a task's effect has happened. A check receives the
-    same arguments as its handler, so it uses the handler's annotations. `registered.checked` is that handler.
+    A check receives the same arguments as its handler, so it uses the handler's annotations. `registered.checked` is
+    that handler.
     """
 
     def __init__(self, registered: RegisteredHandler) -> None:

@@ -1,7 +1,6 @@
 """Sources of handlers. A *source* is the code that a runner loads at startup, and the only code that it can run.
 
-A *runner* is a worker process, which the *fork server*, a small helper process, starts for the node. An executor can
-have many sources, such as Python modules, a version of a plugin, a jar or a C library.
+An executor can have many sources, such as Python modules, a version of a plugin, a jar or a C library.
 
 - Only runners load a source, so user code cannot harm the node or the fork server. These two see only the `Source`
   object, and the node learns of the source's handlers from a runner's first message.

@@ -1,7 +1,6 @@
 """Datagrams that carry file descriptors, between the node and its fork server.
 
-The *fork server* is a helper process that forks the node's workers. A request for a worker carries three descriptors:
-its two sockets and its shared memory.
+A request to the fork server for a worker carries three descriptors: its two sockets and its shared memory.
 """
 
 from __future__ import annotations

@@ -4,9 +4,9 @@ The rows tell the node which tasks are running, so that after a crash it can cou
 worker writes one row per running task, with the task's number, start time and lease. The node numbers tasks in the
 order in which it sends them. A worker that runs one task at a time uses only row 0.
 
-The header tells the worker when to stop. Tasks that the node has reserved for itself may run only under its *lease*, a
-numbered permission that expires unless the node renews it. The node writes the current lease and its expiry to the
-header, so the worker sees the lease expire even while the node is suspended.
+The header tells the worker when to stop. Tasks that the node has reserved for itself may run only under its lease. The
+node writes the current lease and its expiry to the header, so the worker sees the lease expire even while the node is
+suspended.
 
 There is no lock. Each cell is 8 aligned bytes and is written atomically, and the order of writes does the rest:
 

@@ -1,7 +1,4 @@
-"""The startup parameters of a worker process, which the fork server builds from the node's request.
-
-The *fork server* is a helper process that forks the node's workers.
-"""
+"""The startup parameters of a worker process, which the fork server builds from the node's request."""
 
 from __future__ import annotations
 

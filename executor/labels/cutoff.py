@@ -1,7 +1,7 @@
 """Chooses the cutoff between short and long tasks from the current workload.
 
-Handlers whose p95 run time is above the cutoff are *long*. Short and long tasks wait in separate queues (*lanes*), and
-some of the worker slots, the *reserve*, are kept for short tasks. A `step` is an index into `CUTOFFS_S`.
+Handlers whose p95 run time is above the cutoff are *long*. Short and long tasks wait in separate lanes, and the reserve
+is kept for short tasks. A `step` is an index into `CUTOFFS_S`.
 
 A low cutoff sends many tasks to the few slots for long work, and a high one makes short tasks wait behind longer ones.
 For each candidate, the delay in both lanes is estimated with Sakasegawa's formula for k servers and the
@@ -25,7 +25,7 @@ SLOWDOWN_MIN = 0.05  # below this, tasks hardly wait and there is nothing to gai
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """The workload of one handler and *kind*, a named subset of the handler's tasks.
+    """The workload of one handler and kind.
 
     `is_long` says whether it would be long under each of `CUTOFFS_S`. All entries are equal if it declares its lane.
     """

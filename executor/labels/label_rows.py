@@ -1,9 +1,8 @@
 """A bounded table of the run time measurements from which tasks are labeled.
 
-A *label* says whether tasks are short or long, and CPU-bound or I/O-bound. One handler's tasks can differ in this, so
-the submitter may divide them into named *kinds*, such as "thumbnail" and "poster" for a handler `resize`. Each
-(handler, kind) pair has its own row, whose `Classifier` learns the label. Tasks without a kind use the handler's
-*shared row*, whose kind is "".
+One handler's tasks can differ in cost, so the submitter may divide them into named kinds, such as "thumbnail" and
+"poster" for a handler `resize`. Each (handler, kind) pair has its own row, whose `Classifier` learns the label. Tasks
+without a kind use the handler's *shared row*, whose kind is "".
 
 Submitters can invent any number of kinds, so the rows are limited by `KINDS_MAX` and `ROWS_MAX`. At either limit, a new
 kind replaces one of the same handler that has been idle for `IDLE_S`. If none is idle, it uses the shared row too.
@@ -31,7 +30,7 @@ class LabelRow:
     """The measurements of one handler and kind.
 
     Attributes:
-        reported: The lane (queue) and form (type of worker) that were last reported to the scheduler.
+        reported: The lane and form that were last reported to the scheduler.
         observed_s: The time of the latest measurement.
         estimate_s: The expected run time, or `None` if nothing has been measured.
         runs_per_s: A moving average of the rate of runs.

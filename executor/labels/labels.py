@@ -11,9 +11,8 @@ From the label and the handler's declaration, `Labels` answers three questions:
   event loop.
 - `batch_tasks`: how many tasks are sent to a runner in one message?
 
-A handler's tasks can be divided into named *kinds*, which are labeled separately. Each handler and kind has a row in a
-table, with its measurements and a classifier (`classifier.py`). When there is no room for another row, a new kind
-shares the row of the handler's tasks that have no kind.
+Each handler and kind has a row in a table, with its measurements and a classifier (`classifier.py`). When there is no
+room for another row, a new kind shares the row of the handler's tasks that have no kind.
 """
 
 from __future__ import annotations
@@ -105,7 +104,7 @@ class Labels:
     def batching(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option, if any.
 
-        A handler with this option (a *batch handler*) processes many tasks in a single call, and is measured per call.
+        A batch handler is measured per call.
         """
         declared = self._handlers.get(handler)
         return None if declared is None else declared.batch

@@ -1,7 +1,7 @@
 """Run time statistics of one handler and kind, in which recent runs count more than old ones.
 
-A *kind* is a named subset of a handler's tasks. `Classifier` decides whether those tasks are short or long by comparing
-their p95 run time with a threshold, the *cutoff*. This module keeps the sums and the histogram that it needs.
+`Classifier` decides whether the tasks of a handler and kind are short or long by comparing their p95 run time with a
+threshold, the *cutoff*. This module keeps the sums and the histogram that it needs.
 
 A handler's behavior can change, so the weight of a run decays. It halves after 60 s or after 200 more measured runs,
 whichever takes longer. A busy handler's history thus has a half-life of a minute, and that of an hourly handler a

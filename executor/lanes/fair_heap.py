@@ -1,4 +1,4 @@
-"""A heap of task queues that shares run time fairly among handlers (task functions).
+"""A heap of task queues that shares run time fairly among handlers.
 
 `LaneQueue` uses it to choose the queue from which the next batch of tasks is taken. Queues are ordered by priority
 level, then by *served seconds*, the run time that their handler has had, and then by age. A queue's entry in a heap is

@@ -1,4 +1,4 @@
-"""A priority queue for the tasks of one handler (task function), from which tasks are taken many at a time.
+"""A priority queue for the tasks of one handler, from which tasks are taken many at a time.
 
 There is a FIFO for each of the four priority *levels*, with 0 as the highest. So that low priorities do not starve, a
 task counts as one level higher for every `age_s` that it has waited. Each FIFO has its oldest task in front, so `head`
@@ -46,7 +46,7 @@ class Chunk:
 
 @dataclass(slots=True, eq=False)
 class HandlerQueue:
-    """The queue of one handler and `kind`, which is a named subset of the handler's tasks.
+    """The queue of one handler and `kind`.
 
     The queue itself stores the tasks. Most other attributes are scheduling state that its callers maintain.
 

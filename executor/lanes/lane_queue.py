@@ -1,6 +1,6 @@
 """Chooses the queue from which a lane takes its next tasks, by priority and then fairly among handlers.
 
-A *lane* holds tasks of similar cost, such as short CPU-bound ones, in one or more FIFO queues per handler.
+A lane holds tasks in one or more FIFO queues per handler.
 
 Priority comes first. Priorities are numbered *levels*, and level 0 is the highest. So that low priorities do not
 starve, a waiting task gradually rises toward level 0 (aging).

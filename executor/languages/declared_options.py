@@ -1,8 +1,7 @@
 """Converts the options of a Java or C handler to a `Handler` declaration.
 
-The options arrive as a plain mapping, and mirror those of Python's `@handler`. A handler's *check* reports, after a
-crash, whether a task's side effect has happened. It is *fencing* if the target system rejects a duplicate effect. Any
-other check is called only after `settle_s`, so that a late effect can arrive first.
+The options arrive as a plain mapping, and mirror those of Python's `@handler`. A check that is not fencing is called
+only after `settle_s`, so that a late effect can arrive first.
 """
 
 from __future__ import annotations

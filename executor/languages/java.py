@@ -7,7 +7,7 @@ its CPU time is counted for that thread. JPype releases the GIL while Java code 
 Python exceptions cannot be raised inside the JVM, so a task is stopped with a Java thread interrupt.
 
 To the rest of the worker, a Java handler is a *foreign* function: it takes encoded arguments and a `ForeignTask`. It
-may also have a *check*, a second method that reports whether a task's side effect has already happened.
+may also have a check, which is a second method.
 """
 
 from __future__ import annotations

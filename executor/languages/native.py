@@ -4,7 +4,7 @@ The main thread makes one call at a time and releases the GIL, so the worker's o
 the library ends the process, and counts as one attempt of the running task.
 
 To the rest of the worker, a C handler is a *foreign* function: it takes encoded arguments and a `ForeignTask`. It may
-also have a *check*, which reports whether a task's side effect has already happened.
+also have a check.
 """
 
 from __future__ import annotations

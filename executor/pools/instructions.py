@@ -1,8 +1,7 @@
 """Instructions from the scheduler, which the executor's main loop carries out in order.
 
-A *runner* is a worker process or remote worker. The scheduler gives each an ID, which is the `runner` field of every
-instruction. It also numbers tasks in ascending order as it sends them, and `first`, `number` and `numbers` refer to
-these task numbers.
+The scheduler gives each runner an ID, which is the `runner` field of every instruction. It also numbers tasks in
+ascending order as it sends them, and `first`, `number` and `numbers` refer to these task numbers.
 """
 
 from __future__ import annotations

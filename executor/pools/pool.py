@@ -1,8 +1,8 @@
 """A pool of equivalent worker processes: counts their free capacity, and chooses the process for the next tasks.
 
-Each worker process, or *runner*, has one or more *slots*, and a slot runs one batch of tasks at a time. The runners of
-a pool have loaded the same handlers (`source`) and run them in the same way (`form`): one task at a time, or many in
-threads or in an event loop.
+Each runner has one or more slots, and a slot runs one batch of tasks at a time. The runners of a pool have loaded the
+same handlers (`source`) and run them in the same way (`form`): one task at a time, or many in threads or in an event
+loop.
 
 If long tasks could fill every slot, short tasks would wait behind them. The pool therefore keeps some slots, the
 *reserve*, for short tasks. With `slots` = 8 and `reserve` = 2, for example, at most 6 long tasks may start.

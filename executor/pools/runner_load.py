@@ -1,8 +1,8 @@
-"""The scheduler's record of the tasks that it has sent to each *runner* (a worker process or remote worker).
+"""The scheduler's record of the tasks that it has sent to each runner.
 
-The scheduler numbers tasks in ascending order and sends them in batches. A runner has a number of *slots*, each of
-which runs one batch at a time. `RunnerLoad` lists a runner's batches, and matches the task numbers in the runner's
-results to them.
+The scheduler numbers tasks in ascending order and sends them in batches. A runner has a number of slots, each of which
+runs one batch at a time. `RunnerLoad` lists a runner's batches, and matches the task numbers in the runner's results to
+them.
 
 A batch usually has one task. It can have several in two cases:
 

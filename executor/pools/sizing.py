@@ -1,7 +1,7 @@
 """Adapts the size of a pool of worker processes to its I/O-bound tasks. `Sizing.tick` is called every 500 ms.
 
-Such tasks are mostly blocked, so the right concurrency depends on the workload rather than on the number of cores. A
-*slot* is the capacity to run one task. This module adjusts a pool's *width*:
+Such tasks are mostly blocked, so the right concurrency depends on the workload rather than on the number of cores. This
+module adjusts a pool's *width*:
 
 - In a thread pool, the width is the number of threads per process.
 - In an I/O process pool, each process runs one task, and the width is the number of processes. Its limit is lower,
@@ -143,7 +143,7 @@ class Sizing:
         pool.slots = pool.slots_per_runner * pool.processes
 
     def fit(self) -> list[Instruction]:
-        """Apply the current width to each worker process (*runner*), and return a `Resize` for each that changes.
+        """Apply the current width to each runner, and return a `Resize` for each that changes.
 
         The first runner also gets all of the pool's temporary extra slots (`Pool.spares` and `Pool.lent`).
         """
@@ -184,7 +184,7 @@ class Sizing:
         return []
 
     def _waiting_lane(self) -> Lane | None:
-        """Return the *lane* (the queue of short or of long tasks) whose tasks wait for slots, if there is one."""
+        """Return the lane whose tasks wait for slots, if there is one."""
         pool = self._pool
         short, long = pool.lanes[Lane.IO_SHORT], pool.lanes[Lane.IO_LONG]
         if pool.free <= 0 and short.runnable:

@@ -1,7 +1,6 @@
 """Decides which worker processes to start and stop, so that each pool has as many as it needs.
 
-A *pool* is a group of worker processes, or *runners*, that load the same handlers and run tasks in the same way. To
-*drain* a runner is to let it finish its tasks and exit. `_target_size` says how many runners a pool needs, and three
+To *drain* a runner is to let it finish its tasks and exit. `_target_size` says how many runners a pool needs, and three
 methods keep the pool at that size:
 
 - `staff` starts the missing runners.
@@ -135,8 +134,8 @@ class Staffing:
             return pool.processes
         if not pool.is_used:  # no recent tasks
             return 1  # one runner reports which handlers exist, and is ready for the first task
-        # A process pool has one runner per slot, the capacity for one task. `spares` and `lent` are temporary slots,
-        # added while long tasks occupy the slots kept for short ones, and while tasks wait for other tasks.
+        # A process pool has one runner per slot. `spares` and `lent` are temporary slots, added while long tasks occupy
+        # the slots kept for short ones, and while tasks wait for other tasks.
         match pool.form:
             case Form.PROCESS:
                 return pool.slots + pool.spares + pool.lent + 1  # the extra runner is ready for the next task

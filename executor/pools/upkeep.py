@@ -1,16 +1,15 @@
-"""Creates and maintains the scheduler's pools of *runners*, which are worker processes or remote workers.
+"""Creates and maintains the scheduler's pools of runners.
 
-Different tasks need different runners, so each *source* of handler code, such as a plugin, gets four pools, one per
-`Form`. The `PROCESS` pool runs one task per process. The other three are for I/O-bound tasks: `IO_PROCESS` also runs
-one task per process, `THREADS` runs many in threads, and `LOOP` runs many in an event loop. A source of remote workers
-has only one pool, and a handler can have a pool of its own (`own_pools.py`).
+Different tasks need different runners, so each source gets four pools, one per `Form`. The `PROCESS` pool runs one task
+per process. The other three are for I/O-bound tasks: `IO_PROCESS` also runs one task per process, `THREADS` runs many
+in threads, and `LOOP` runs many in an event loop. A source of remote workers has only one pool, and a handler can have
+a pool of its own (`own_pools.py`).
 
-A runner has one or more *slots*, each of which runs one task or batch at a time. Tasks wait for a slot in their
-handler's queue.
+Tasks wait for a slot in their handler's queue.
 
 The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
 
-- Updates each pool's *reserve*: the worker slots that long tasks may not use, so that short tasks need not wait.
+- Updates each pool's reserve.
 - Applies the operator's limits.
 - Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is drained:
   it finishes its tasks and exits.
@@ -265,7 +264,7 @@ class Upkeep:
             if has_window_ended and not pool.handler:
                 self._reserve(pool, now)
                 # The next reserve must also allow for tasks that still wait outside the executor, so count them as
-                # arrivals of the new window. Each lane (short or long, CPU or I/O) adds at most `BUFFER_S` per slot.
+                # arrivals of the new window. Each lane adds at most `BUFFER_S` per slot.
                 for lane, backlog in pool.outside.items():
                     pool.arrivals.add(min(backlog.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
             sizing = self._sizings.get(pool)

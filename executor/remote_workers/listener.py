@@ -1,7 +1,7 @@
 """The gRPC server to which remote workers connect.
 
-This module only carries messages. They are produced and handled by the *owner thread*, the executor's main loop, which
-other threads reach through an `OwnerThreadPortal`.
+This module only carries messages. They are produced and handled by the owner thread, which other threads reach through
+an `OwnerThreadPortal`.
 
 Each worker has one streaming call, served by two threads. One writes the messages that the owner thread has put into
 the `WorkerStream`. The other passes the worker's messages to the owner thread, and blocks if that thread falls behind,

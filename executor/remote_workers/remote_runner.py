@@ -9,8 +9,8 @@ A remote worker differs from a local process in two ways:
 - Its connection can break. The runner outlives the gRPC stream, and `resume` continues on a new one. `RemoteSession`
   tracks the connection and the open tasks.
 - The node cannot kill it. The node can only *give up* on a task: ask the worker to stop it, and stop waiting for its
-  result. Tasks that must not run twice also need a *lease*, a time-limited permission that the node renews in its
-  replies to the worker's heartbeats. If the lease expires, the worker stops those tasks itself.
+  result. Tasks that must not run twice also need a lease, which the node renews in its replies to the worker's
+  heartbeats. If the lease expires, the worker stops those tasks itself.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class RemoteRunner(Runner):
         self.is_ready = True
         self.is_leaving = False
         self._handlers = {handler.name: handler for handler in handlers}
-        # A handler's check (whether a task's effect has happened) is sent like a task, and has its own timeout.
+        # A handler's check is sent like a task, and has its own timeout.
         for check in [handler.check_handler() for handler in handlers]:
             if check is not None:
                 self._handlers[check.name] = check

@@ -8,7 +8,7 @@ If the connection breaks, the worker has `return_s` seconds to reconnect and res
 After that the worker is considered gone, and each open task counts as a failed attempt.
 
 A worker that is gone may in fact still be running. Tasks that must not run twice are safe nevertheless: the worker runs
-them only under a time-limited *lease*, and a session does not end before they have stopped or the lease has expired.
+them only under a lease, and a session does not end before they have stopped or the lease has expired.
 """
 
 from __future__ import annotations

@@ -1,11 +1,10 @@
 """Tracks the remote workers of an executor as they join, reconnect and leave.
 
-Each worker is represented by a *runner*, the object through which the executor sends it tasks. A *source* is a set of
-handlers that are deployed together. Workers that declare the same handlers form one source, and a task can go to any of
-them.
+Each worker is represented by a runner. Workers that declare the same handlers form one source, and a task can go to any
+of them.
 
-Only the executor's main loop, the *owner thread*, uses `RemoteWorkers`. The threads that serve the gRPC streams reach
-it through `OwnerThreadPortal`.
+Only the owner thread uses `RemoteWorkers`. The threads that serve the gRPC streams reach it through
+`OwnerThreadPortal`.
 """
 
 from __future__ import annotations

@@ -7,9 +7,8 @@ to it.
 Input from a worker is untrusted. Oversized values are truncated or rejected, and invalid ones raise `HandlerError` or
 fail only their own task. Results are converted to the messages of a local worker process (`runners/messages.py`).
 
-A *check* is a function that tells whether a task's effect has already happened. The executor treats it as a handler
-named "check of <handler>". On the wire, it is a run of <handler> itself with `is_question` set, and its result is an
-`answer`.
+The executor treats a check as a handler named "check of <handler>". On the wire, it is a run of <handler> itself with
+`is_question` set, and its result is an `answer`.
 """
 
 from __future__ import annotations

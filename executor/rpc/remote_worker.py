@@ -1,9 +1,8 @@
 """`RemoteWorker`: a separate program that runs Python handlers for a node.
 
 It contains an executor like a node's, so handlers run in worker processes with timeouts, measurements and output
-capture. A crashing handler fails only its own task. A task that must not run twice carries a *lease*, a time-limited
-permission that the node keeps renewing. If the node is silent for too long, the lease expires and the processes that
-run such tasks are ended.
+capture. A crashing handler fails only its own task. A task that must not run twice carries a lease, which the node
+keeps renewing. If the node is silent for too long, the lease expires and the processes that run such tasks are ended.
 
 Three threads are involved. The executor's thread delivers outcomes, a gRPC thread sends the messages that `_messages`
 yields, and the thread named `remote-worker` reads messages and reconnects.

@@ -7,8 +7,7 @@ are dropped, because the node has already reassigned them.
 This module does no I/O. `RemoteWorker` sends what `messages` returns, passes each incoming message to `receive`, and
 carries out the instruction that `receive` returns.
 
-The worker sends a heartbeat (`beat`) every second. The node's reply renews the *lease*, the time-limited permission to
-run tasks that must not run twice.
+The worker sends a heartbeat (`beat`) every second. The node's reply renews the lease.
 
 A worker that wants to shut down tells the node that it is *leaving*. When the node tells a worker to *drain*, the
 worker finishes its tasks and disconnects.

@@ -1,12 +1,12 @@
-"""Decides the status of the unfinished tasks of a *runner* (a worker process or a remote worker) that has exited.
+"""Decides the status of the unfinished tasks of a runner that has exited.
 
 A task is *charged* if the run counts against its retry limit.
 
 - If the runner crashed, every running task is charged (DIED), because the cause is unknown. In a process that runs one
   task at a time, this is exactly the responsible task.
 - If the node killed the runner because one task ignored its timeout or blocked the event loop, only that task is
-  charged, and the other running tasks are LOST. If the reason names no task, all of them are LOST. An example is an
-  expired lease, which is the node's time-limited right to run the tasks.
+  charged, and the other running tasks are LOST. If the reason names no task, as with an expired lease, all of them are
+  LOST.
 - A task that finished without its result being sent is LOST and not charged. One that never started is RETURNED.
 """
 

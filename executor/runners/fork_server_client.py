@@ -1,7 +1,7 @@
 """Starts the fork server, requests worker processes from it, and reports when they start and exit.
 
 The *fork server* is a single-threaded helper process that forks on behalf of the node, which has threads and cannot
-fork safely. Each worker process, or *runner*, is identified by the `number` in its request.
+fork safely. Each worker process is identified by the `number` in its request.
 
 This module is used only by the executor's main loop. No method blocks except `close`, which waits up to `CLOSE_S` for
 the server to exit, and as long again if it must kill the server.

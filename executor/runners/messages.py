@@ -1,4 +1,4 @@
-"""Parses and validates the messages that *runners* (worker processes and remote workers) send to the node.
+"""Parses and validates the messages that runners send to the node.
 
 Handlers run in the sending process and can write to its sockets, so no part of a message is trusted. Any error that a
 validated message causes later is a bug in the executor.

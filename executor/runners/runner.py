@@ -1,8 +1,7 @@
 """The interface through which the executor controls a runner: a local worker process or a remote worker.
 
-A runner loads one *source*, a set of handlers that are deployed together, and has one *slot* for each task that it can
-run concurrently. Its tasks are numbered in the order in which they are sent, and all later messages refer to a task by
-that number.
+A runner's tasks are numbered in the order in which they are sent, and all later messages refer to a task by that
+number.
 
 A runner receives tasks once it is ready. It exits when it has been *drained* (asked to finish its tasks and stop), when
 it is killed, or when it crashes. The executor then calls `final_statuses` to learn what became of the tasks that have
@@ -79,7 +78,7 @@ class Runner(ABC):
 
     @abstractmethod
     def hold(self, lease: int, until_s: float) -> None:
-        """Set or renew the current *lease*, a numbered and time-limited permission to run tasks.
+        """Set or renew the current lease.
 
         A task whose `Task.lease` is this number may run until the monotonic time `until_s`. Tasks without a lease are
         not affected.

@@ -1,8 +1,8 @@
 """The node's handle for one worker process: its sockets, slot table and pidfd.
 
-The `data` socket carries tasks and results, and the `control` socket carries commands and heartbeats. The *slot table*
-is shared memory with a row for each running task, which the node can still read after a crash. A helper process, the
-*fork server*, creates the worker. Until it reports the pid, closing the sockets is the only way to end the worker.
+The `data` socket carries tasks and results, and the `control` socket carries commands and heartbeats. The node can
+still read the slot table after a crash. The fork server creates the worker. Until it reports the pid, closing the
+sockets is the only way to end the worker.
 
 Only the pidfd reliably signals the exit, because a handler may close a socket or keep it open in a forked child. Only
 the executor's main loop uses this class, and no method blocks.
@@ -86,7 +86,7 @@ class RunnerProcess(Runner):
         return bool(self.pid)
 
     def hold(self, lease: int, until_s: float) -> None:
-        """Publish the node's *lease*, a numbered permission. Tasks that carry it may run until `until_s`."""
+        """Publish the node's lease. Tasks that carry it may run until `until_s`."""
         self.table.hold(lease, until_s)
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:

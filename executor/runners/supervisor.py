@@ -1,11 +1,10 @@
-"""Starts the *runners* (worker processes and remote workers) of an executor, reads their messages and detects exits.
+"""Starts the runners of an executor, reads their messages and detects exits.
 
 `wait` collects messages from all runners in `received`, in order. `take_exited` returns an exited runner once all its
 messages have been received. Remote workers are added with `adopt`, deliver messages through `receive`, and exit through
 `leave`.
 
-Worker processes are created by a helper process, the *fork server*. If it dies, it is replaced, and its pending fork
-requests are repeated.
+Worker processes are created by the fork server. If it dies, it is replaced, and its pending fork requests are repeated.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ class RunnerSupervisor:
         memory_mb: The memory limit of each worker process.
 
     Attributes:
-        lease: The ID of the node's current lease, its time-limited right to run the tasks that it has claimed.
+        lease: The ID of the node's current lease.
     """
 
     def __init__(self, wake_fd: int, log: LogForm | None = None, memory_mb: int | None = None) -> None:

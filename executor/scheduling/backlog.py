@@ -1,9 +1,8 @@
 """Holds the executor's queued tasks, and decides which queues may start one.
 
-There is one queue for each handler and *kind*, an optional name for a subset of the handler's tasks. Each queue belongs
-to a *pool* of equivalent worker processes (runners), and to one of that pool's four *lanes*: CPU-bound or I/O-bound,
-and short or long. `Labels` chooses the pool and the lane from measured run times. When its choice changes, the whole
-queue moves. A queue is *unknown* while too few runs have been measured to tell whether its tasks are short or long.
+There is one queue for each handler and kind. Each queue belongs to a pool, and to one of that pool's four lanes.
+`Labels` chooses the pool and the lane from measured run times. When its choice changes, the whole queue moves. A queue
+is *unknown* while too few runs have been measured to tell whether its tasks are short or long.
 
 A task passes through the backlog in four steps:
 
@@ -15,8 +14,8 @@ A task passes through the backlog in four steps:
 
 Two cases get special treatment:
 
-- A *batch handler* is a function that takes many tasks in a single call. (It is unrelated to `Batch`, which every
-  handler uses.) Its queue is blocked while it is *gathering*: waiting for enough tasks to fill a call.
+- The queue of a batch handler is blocked while it is *gathering*: waiting for enough tasks to fill a call. (Batch
+  handlers are unrelated to `Batch`, which every handler uses.)
 - Tasks that may have crashed a worker go to a second queue of their handler and kind, which has `alone` set. They run
   in a process of their own or, for a batch handler, in smaller calls.
 """

@@ -4,12 +4,9 @@ Such a caller hands a task to the executor only when the task can start soon. It
 *room*: how many more tasks of a handler could start now. `CapacityView` supports this in three ways:
 
 1. `snapshot` and `profile` provide the inputs from which `Capacity` calculates the room.
-2. `update_outside_backlogs` tells each *pool*, a group of equivalent workers, how many tasks the caller is holding
-   back. The pool cannot see those tasks, but may need to grow for them.
+2. `update_outside_backlogs` tells each pool how many tasks the caller is holding back. The pool cannot see those tasks,
+   but may need to grow for them.
 3. `take_surplus` gives tasks back to the caller if they were admitted but cannot start soon after all.
-
-Tasks are queued by handler and *kind*, an optional name for a subset of the handler's tasks. Each queue belongs to one
-of four *lanes*: CPU-bound or I/O-bound, and short or long. `Labels` learns the lane from measured runs.
 
 Any thread may call `profile`, which changes nothing and only looks up single values that change slowly. The other
 methods run in the executor's main loop.
@@ -158,7 +155,7 @@ class CapacityView:
         """Withdraw tasks from queues that have had more tasks than room for `SURPLUS_S`. The oldest tasks stay.
 
         Two types of queue keep all their tasks: those that are waiting for a batch to fill, and those of the handlers
-        named in `checks`. A *check* is a handler that finds out whether another task's side effect has happened.
+        named in `checks`.
         """
         # Rebuild this mapping on each call, so that a queue without a surplus loses its entry.
         previous_since_s, self._surplus_since_s = self._surplus_since_s, {}
@@ -213,7 +210,7 @@ class CapacityView:
 def _pool_state(pool: Pool) -> PoolState:
     """Describe a pool for a snapshot, counting only the slots that tasks can actually use.
 
-    A *runner* is one of the pool's workers, and a *slot* runs one task at a time. `PoolState` documents the fields.
+    `PoolState` documents the fields.
     """
     ready_slots = 0  # all slots of the runners that are ready
     leaving_slots = 0  # the occupied slots of the runners that are being stopped

@@ -1,9 +1,7 @@
 """Watches running tasks, and reacts to those that take longer than expected.
 
-A *runner* is a worker process or a remote worker. It has one *slot* for each task that it can run concurrently, and a
-`Batch` holds the tasks that were sent to one slot together. A *pool* is a group of equivalent runners. The executor
-learns a *label* for each handler, which says whether its tasks are CPU-bound or I/O-bound, and short or long. The
-*cutoff* is the highest run time that counts as short.
+A `Batch` holds the tasks that were sent to one slot together. The *cutoff* is the highest run time that counts as
+short.
 
 The reactions are:
 

@@ -3,13 +3,9 @@
 It does no I/O. The executor's main loop reports events to it, with methods that are mostly named after the event
 (`ready`, `ended`, `gone`). The loop then calls `instructions`, and carries out the result.
 
-Tasks run in *runners*, which are worker processes or remote workers. A *pool* is a group of runners that have loaded
-the same handler code (`Source`) and run tasks in the same way (`Form`: one at a time, in threads or in an event loop).
-
 A task passes through the scheduler in four steps:
 
-1. `offer` puts it in a queue of its handler. The queue is in one of its pool's four *lanes*: CPU-bound or I/O-bound,
-   and short or long.
+1. `offer` puts it in a queue of its handler. The queue is in one of its pool's four lanes.
 2. When a runner has a free slot, `instructions` assigns it a *batch* of one or more tasks from a queue.
 3. `ended` removes the task when it has finished. If it never started, `returned` requeues it instead.
 4. `measured` records the cost of the run. That may change the queue's `Label`, which determines its lane.
@@ -284,8 +280,7 @@ class Scheduler:
     ) -> None:
         """Record `count` finished runs, of which `samples` were measured, and update their queue's label and limit.
 
-        `kind` names the subset of the handler's tasks that the runs belong to. `unsuccessful` of them failed or were
-        interrupted.
+        `kind` is the kind that the runs belong to. `unsuccessful` of them failed or were interrupted.
         """
         self.tally.ran(handler, samples, count)
         self._apply_label_changes(self.labels.observe(handler, kind, samples, count, now), now)

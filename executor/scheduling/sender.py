@@ -1,8 +1,7 @@
 """Chooses the next batch of tasks for each free worker slot, and issues the `Send` instructions.
 
-A *pool* is a group of equivalent workers, which the code calls runners. Its tasks wait in four *lanes*: CPU-bound or
-I/O-bound, and short or long. A free slot goes to a short task first. However, a long task goes first if none is
-running, so that long tasks cannot starve. Some slots are reserved for short tasks, and long tasks never get those.
+A free slot goes to a short task first. However, a long task goes first if none is running, so that long tasks cannot
+starve. Some slots are reserved for short tasks, and long tasks never get those.
 
 Within a lane, each handler has its own queues. For fairness, a handler is charged for the run time that it uses, and
 the queues are ordered by priority level, then by charged time, and then by age. A `QueueKey` is a queue's sort key in

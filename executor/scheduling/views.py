@@ -1,8 +1,7 @@
 """Computes the scheduler's free capacity and its statistics, without changing its state.
 
-Tasks are queued in four *lanes*: CPU or I/O, each short or long. They are run by *runners* (worker processes or remote
-workers), which are grouped in *pools*. In a process pool, each runner runs one task at a time. In any other pool,
-called an I/O pool here, a runner runs many tasks concurrently, for example in threads or an event loop.
+In a process pool, each runner runs one task at a time. In any other pool, called an I/O pool here, a runner runs many
+tasks concurrently, for example in threads or an event loop.
 """
 
 from __future__ import annotations

@@ -3,9 +3,7 @@
 In the main thread, a timer signal interrupts the handler, as in a worker. In other threads and on Windows, a timer
 thread raises an asynchronous exception instead, which cannot interrupt a blocking system call.
 
-A `HandlerCall` holds a handler's function and options, and decodes its arguments. A *batch handler* takes the arguments
-of many tasks in one call, and returns a result or an exception for each. A *check* is a function that tells whether a
-task's effect has already happened; it is run like a handler.
+A `HandlerCall` holds a handler's function and options, and decodes its arguments.
 """
 
 from __future__ import annotations

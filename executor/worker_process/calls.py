@@ -10,8 +10,8 @@ An unknown name or undecodable arguments raise `InvalidCall`, with a message for
 
 The name refers to one of the following:
 
-- A *handler*, which was loaded when the worker started. A *foreign* handler is in another language, such as Java or C.
-- A handler's *check*, which reports whether a task's side effect has already happened.
+- A handler, which was loaded when the worker started. A *foreign* handler is in another language, such as Java or C.
+- A handler's check.
 - A *submitted function*, which was passed to `Executor.submit` and need not be declared with `@handler`.
 """
 
@@ -64,7 +64,7 @@ class UnknownHandler(InvalidCall):
 
 
 class LeaseNotHeld(InvalidCall):
-    """The task did not start, because the node's lease (its time-limited right to run the task) has ended."""
+    """The task did not start, because the node's lease has ended."""
 
 
 class TaskExpired(InvalidCall):
@@ -206,8 +206,7 @@ def _context_is_positional_only(registered: RegisteredHandler) -> bool:
 class CallResolver:
     """Finds the functions that this process can call: `handlers`, their checks, and submitted functions.
 
-    It caches one `HandlerCall` per handler and `kind`. A kind is an optional name for a subset of the handler's tasks,
-    whose run times are measured separately.
+    It caches one `HandlerCall` per handler and `kind`.
     """
 
     def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:

@@ -2,8 +2,7 @@
 
 Timeouts and cancellations propagate, as in any handler. Every other return value or exception becomes an answer.
 
-A *check* is a function that tells whether a task's effect has already happened: done, not done or unknown. As a
-handler, it can be scheduled and run like any task.
+As a handler, a check can be scheduled and run like any task.
 """
 
 from __future__ import annotations

@@ -15,8 +15,8 @@ When the node is gone, the fork server gives the workers a moment to exit and ki
 node's *last will*, an optional command, but only if the kernel confirms that all workers and the node have exited.
 The node uses it to report its own death, so that other nodes can take over its tasks without waiting for its lease.
 
-A *lease* is the node's time-limited right to run the tasks that it has claimed. The node writes its expiry time to each
-worker's `SlotTable`, a block of shared memory in which the worker also lists its running tasks.
+The node writes the expiry time of its lease to each worker's `SlotTable`, in which the worker also lists its running
+tasks.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Ends the worker process if a task runs past the end of its lease.
 
-A *lease* is the node's time-limited right to run the tasks that it has claimed. The node keeps renewing its expiry time
-in the *slot table*, shared memory that also has a row for each running task. If the node is suspended or partitioned,
-the renewals stop, and the process exits before another node can take the task over.
+The node keeps renewing the expiry time of its lease in the slot table. If the node is suspended or partitioned, the
+renewals stop, and the process exits before another node can take the task over.
 
 The watch has its own thread, because the thread that talks to the node may be blocked on a socket that a suspended node
 does not read. It starts with the first task that has a lease. If C code holds the GIL and blocks this thread too, the

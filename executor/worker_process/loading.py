@@ -1,7 +1,6 @@
 """Loads the handlers of a source into a worker process.
 
-A *source* describes the code that a worker runs. Its `parts` are Python modules, jars, C libraries or HTTP services,
-depending on its `kind`. A *check* is a handler's function that tells whether a task's effect has already happened.
+A source's `parts` are Python modules, jars, C libraries or HTTP services, depending on its `kind`.
 """
 
 from __future__ import annotations

@@ -1,10 +1,9 @@
-"""The entry point of a worker process. The node's fork server, a helper process, calls `main` after forking.
+"""The entry point of a worker process. The node's fork server calls `main` after forking.
 
 The worker shares two sockets and some memory with the node:
 
-- The `data` socket carries tasks and results. The tasks are run by the worker's *form*, an object that runs them either
-  one at a time, in threads or in an event loop.
-- The `control` socket carries commands and heartbeats. It is served by the *side thread*, which never runs a task.
+- The `data` socket carries tasks and results. The tasks are run by the worker's form.
+- The `control` socket carries commands and heartbeats. It is served by the side thread, which never runs a task.
 - The `SlotTable` is shared memory in which the node sees which tasks are running.
 
 Signals, output capture and the side thread are set up first, so that the process survives whatever user modules do on

@@ -1,8 +1,7 @@
 """The components that a worker process needs to run tasks, whether one at a time, in threads or in an event loop.
 
-A `row` is a task's index in the *slot table*, the shared memory from which the node sees which tasks are running and
-since when. A *submitted function* is a plain function that was passed to `Executor.submit`, and is imported on first
-use.
+A `row` is a task's index in the slot table. A *submitted function* is a plain function that was passed to
+`Executor.submit`, and is imported on first use.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ class WorkerServices:
         results: Buffers results and sends them to the node.
         output: Captures what handlers print.
         side_thread: The thread that receives the node's commands and sends heartbeats.
-        leases: Ends the process if a task outlives its lease, the node's time-limited right to run it.
+        leases: Ends the process if a task outlives its lease.
         fork_guard: Detects that a handler has forked this process.
         programs: Kills the programs of an interrupted task.
     """

@@ -43,7 +43,7 @@ def traced_batch(call: HandlerCall, tasks: Sequence[Sequence[Any]]) -> Callable[
 
 def _span(task: Sequence[Any]) -> AbstractContextManager[object]:
     _, key, attempt, name, *_, trace, _, _ = task
-    # The task may be a *check*, which verifies whether a handler's effect has happened. `checked` names that handler.
+    # The task may be a check. `checked` then names its handler.
     checked = checked_handler(name)
     return traces.run_span(
         "run" if checked is None else "check",

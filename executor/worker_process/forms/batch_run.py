@@ -1,13 +1,11 @@
 """Tracks the tasks of one batch while a worker process runs it, and reports their results.
 
-A *batch handler* is a function that processes many tasks in one invocation. It receives a list with one `Call` object
-per task, and returns one result or exception for each. The worker uses a `BatchRun` around that invocation:
+A batch handler receives a list with one `Call` object per task, and returns one result or exception for each. The
+worker uses a `BatchRun` around its invocation:
 
 1. `begin` *admits* each task that may start: its arguments are valid, it has not expired, and the node still has its
-   *lease* (the time-limited right to run it). The other tasks are reported immediately, so that they are not blamed if
-   the handler crashes the process.
-2. The worker invokes the handler. Meanwhile each admitted task has a row in the *slot table*, the shared memory from
-   which the node sees what is running, even after a crash. `end` clears those rows.
+   lease. The other tasks are reported immediately, so that they are not blamed if the handler crashes the process.
+2. The worker invokes the handler. Meanwhile each admitted task has a row in the slot table. `end` clears those rows.
 3. `returned` reports the results if the handler returned, and `raised` reports the failure if it raised an exception.
 
 A task is identified by its `number`, which it got when it was sent to this worker. A `sample` holds the measurements of

@@ -46,8 +46,7 @@ class CoroutineTask:
     Attributes:
         _shared: What all tasks of this worker share.
         number: The number by which the node identifies this run.
-        row: The task's row in the *slot table*, the shared memory in which the node sees which tasks are running, even
-            after a crash.
+        row: The task's row in the slot table.
         fields: The `Task` as a list.
         capture: Collects the handler's output.
         started_count_if_alone: How many tasks the worker had started when this task began, or 0 if another task was

@@ -1,12 +1,11 @@
 """Runs `async def` handlers concurrently in a worker process, in an event loop on its main thread.
 
-A *form* is a way in which a worker process runs tasks; this is the `LOOP` form. The node sends batches of tasks over
-a socket, and identifies each task by a *number*. Up to `slots` tasks run at a time. Each has a row in
-the *slot table*, the shared memory from which the node sees what is running, even after a crash.
+This is the `LOOP` form. The node sends batches of tasks over a socket, and identifies each task by a *number*. Up to
+`slots` tasks run at a time. Each has a row in the slot table.
 
-A background thread, the *side thread*, passes the node's commands into the loop and watches it. If the loop is blocked
-for five seconds, that thread dumps all stacks to the process's original stderr. The process's heartbeat then names the
-blocking task, so that the node sends no more tasks to this process, and eventually kills it.
+The side thread passes the node's commands into the loop and watches it. If the loop is blocked for five seconds, that
+thread dumps all stacks to the process's original stderr. The process's heartbeat then names the blocking task, so that
+the node sends no more tasks to this process, and eventually kills it.
 
 A coroutine that does not stop within five seconds of an *interrupt* (a timeout or cancellation) is *abandoned*: its
 outcome is reported and its slot is freed, although it still runs. If it ends later, the worker reports it to the node

@@ -10,8 +10,8 @@ because Python runs signal handlers on the main thread, which cannot switch task
 Two kinds of task are treated differently:
 
 - A coroutine is first cancelled through asyncio. The exception is raised only if it still runs half a second later.
-- A *foreign* handler, such as one in Java or C, cannot receive exceptions. The worker's *side thread*, which receives
-  the node's commands, calls that handler's own interrupt function instead.
+- A *foreign* handler, such as one in Java or C, cannot receive exceptions. The worker's side thread calls that
+  handler's own interrupt function instead.
 
 The side thread calls `cancel` and `tick` with a lock that the main thread needs in order to start a task, so the next
 task cannot start during these calls.

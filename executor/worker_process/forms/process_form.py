@@ -1,15 +1,15 @@
-"""The simplest type (*form*) of worker process: it runs one task at a time, on the main thread.
+"""The simplest form of worker process: it runs one task at a time, on the main thread.
 
 The main thread receives a list of numbered tasks, calls their handlers in order, and buffers the results. A handler
 that is declared as a batch handler gets the whole list in one call instead.
 
-Before each call, the main thread records the task in the *slot table*, the shared memory from which the node can tell
-which task caused a crash. The table has a row for each running task. Except in a batch, this form uses only row 0.
+Before each call, the main thread records the task in the slot table, from which the node can tell which task caused a
+crash. Except in a batch, this form uses only row 0.
 
-A second thread, the *side thread*, carries out the node's commands. It can recall a task that has not started, so that
-the task runs elsewhere. It can also interrupt the running task, by having an exception raised in it. The side thread
-does both under the lock that the main thread takes to start a task, so each task is either run or recalled, never both
-and never neither.
+The side thread carries out the node's commands. It can recall a task that has not started, so that the task runs
+elsewhere. It can also interrupt the running task, by having an exception raised in it. The side thread does both under
+the lock that the main thread takes to start a task, so each task is either run or recalled, never both and never
+neither.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ class TaskThread:
     Callers of `assign` and `interrupt` must hold the lock of `inbox`.
 
     Attributes:
-        row: The thread's row in the *slot table*, the shared memory from which the node sees what is running.
+        row: The thread's row in the slot table.
         number: The number by which the node identifies the current task.
         task: The fields of the current `Task`, as a list that is indexed with `HANDLER`, `KIND` and so on.
         call: Its handler's function and options, once they have been looked up.
@@ -166,7 +166,7 @@ class TaskThread:
         args, kwargs = call.bind(context)
         function = traced(call, task)
         if task[LEASE] or task[EXPIRES_MS]:
-            # Raises if the task has expired, or the node has lost its lease (its time-limited right to run the task).
+            # Raises if the task has expired, or the node has lost its lease.
             services.admit(self.row, task[LEASE], task[EXPIRES_MS])
         call.sampler.runs_until_sample -= 1
         is_measured = call.sampler.runs_until_sample <= 0

@@ -5,7 +5,7 @@ The parent process (the *node*) sends the tasks, each identified by a number. Th
 - The main thread receives the tasks and queues them.
 - Up to `slots` task threads take tasks from the queue, oldest first, and run them. Each writes its task's number and
   start time to its row of a table in shared memory, so that the node sees what is running, even after a crash.
-- The *side thread* handles the node's commands and enforces timeouts.
+- The side thread handles the node's commands and enforces timeouts.
 
 Waking a thread is wasteful for a *brief* task, one that is expected to cost less than a thread switch. So while a
 thread is running a brief task, the next brief task is left for that same thread. If the running task turns out to be

@@ -1,6 +1,6 @@
 """Converts what a batch handler returned or raised to one value or outcome per task.
 
-A *batch handler* takes many tasks in one call. Workers and `quorate.testing` both use these functions.
+Workers and `quorate.testing` both use these functions.
 """
 
 from __future__ import annotations

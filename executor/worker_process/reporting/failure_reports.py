@@ -45,7 +45,7 @@ class FailureReports:
         is_exempt = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
         if status in (Status.FAILED, Status.TIMED_OUT) and not is_exempt:
             _, key, attempt, name, *_ = task
-            # A check (the function that looks for an earlier attempt's effect) is reported under its handler's name.
+            # A check is reported under its handler's name.
             handler = checked_handler(name) or name
             self.report(Failure(handler=handler, key=key, attempt=attempt, error=error))
 
