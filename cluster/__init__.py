@@ -7,6 +7,19 @@ with Client("10.0.0.1:7001,10.0.0.2:7001") as client:
     print(client.submit("add", 2, 3).result())
 ```
 
+The modules use the terms of `consensus` and `executor`, and docs/glossary.md has them all. The most common are:
+
+- A *key* is a task's integer ID. A *unique value* (an idempotency key) and an *order key* are unrelated to it: the
+  submitter chooses them, to deduplicate tasks or to run them one at a time.
+- The *ledger* is the state that Raft replicates. A *session* is a node's membership in it, which lasts while the node
+  renews its *lease*.
+- A *claim* in the ledger gives one session the right to run one numbered *attempt* of a key. A *mark* records that the
+  key is *executed*: its task has finished, with any outcome.
+- A *check* is a handler's function that reports whether an earlier attempt took effect. If it cannot tell, the task is
+  *in doubt* until an operator decides. A *dead* task has failed permanently.
+- A *queue* is the tasks with the same handler, kind, priority and tenant. An *envelope* is a task as stored in Kafka.
+- A Kafka partition is read by one node, its *owner*. An *assignment* is one numbered period of that ownership.
+
 Names are imported lazily: a client loads gRPC but neither Kafka nor Raft, and the exceptions load none of them.
 """
 

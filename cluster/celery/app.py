@@ -6,8 +6,8 @@
     def add(a, b):
         return a + b
 
-A node runs the tasks of the modules that it loads: `quorate node --handlers shop.tasks`. To that end, each
-Celery task is declared as a *handler*, which is Quorate's term for a function that runs tasks.
+A node runs the tasks of the modules that it loads: `quorate node --handlers shop.tasks`. To that end, each Celery task
+is declared as a handler.
 
 Libraries such as django-celery-beat import `celery` themselves. They work with Quorate only if the process has the
 *import alias*, which makes `import celery` resolve to `quorate.celery` instead of the original Celery.

@@ -1,7 +1,6 @@
 """Implements `app.control` and `app.control.inspect()`. Each node appears as a worker named `celery@NODE`.
 
-A node is one Quorate server process with its worker processes. A handler is a registered task function. Handlers whose
-names start with "celery." are internal, and are not listed.
+Handlers whose names start with "celery." are internal, and are not listed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Defines `AsyncResult`, which follows a submitted task, and `EagerResult` for a task that ran in this process.
 
-The cluster identifies a task by an integer *key*, which the task ID contains. Quorate calls a task *dead* when it has
-failed permanently, and raises `TaskDead` for its result.
+The task ID contains the task's key. Quorate raises `TaskDead` for the result of a dead task.
 """
 
 from __future__ import annotations

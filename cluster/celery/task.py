@@ -1,8 +1,7 @@
 """Defines `Task`, the object that `@app.task` returns.
 
 The class has the interface of Celery's `Task`. `apply_async` submits a call to the Quorate cluster, `apply` runs it in
-this process, and `retry` asks for another attempt. The cluster knows the task as a *handler*, Quorate's term for a
-registered task function.
+this process, and `retry` asks for another attempt. The cluster knows the task as a handler.
 
 `self.request` describes the current run, as in Celery. Its extra attribute `context` connects the run to the cluster.
 It is set only in a worker, so `request.context is None` means that the task was called directly or runs eagerly.

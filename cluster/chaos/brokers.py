@@ -1,7 +1,5 @@
 """Runs the Kafka brokers of a chaos run and injects their faults.
 
-A chaos run injects faults into a temporary cluster under load, and then checks that its guarantees held.
-
 The first broker is also the controller, which elects partition leaders. If the nodes run with `--acks 1`, a submit
 succeeds once one broker has the record. A broker that dies while the others are paused therefore loses its unreplicated
 records.

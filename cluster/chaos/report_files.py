@@ -1,8 +1,8 @@
 """Writes the report of a chaos run, with everything needed to investigate and repeat it.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Its report starts at `report.html`.
-`run.json` has the seed, the planned and the injected faults, and the verdict. `nodes.log` merges the logs of all nodes
-and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite` are written during the run.
+The report starts at `report.html`. `run.json` has the seed, the planned and the injected faults, and the verdict.
+`nodes.log` merges the logs of all nodes and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite`
+are written during the run.
 """
 
 from __future__ import annotations

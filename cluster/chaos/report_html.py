@@ -1,8 +1,7 @@
 """Renders a chaos run as a self-contained HTML page, with a timeline of faults and task latencies.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. In the timeline, a recovery appears as
-a slope: tasks that were accepted during a fault all run when it ends, so the earliest of them have the highest latency.
-A *key* is a task's integer ID. All text is escaped.
+In the timeline, a recovery appears as a slope: tasks that were accepted during a fault all run when it ends, so the
+earliest of them have the highest latency. All text is escaped.
 """
 
 from __future__ import annotations

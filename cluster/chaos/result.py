@@ -1,8 +1,8 @@
 """The result of a chaos run: the violations of each invariant, and statistics that show what was tested.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Its `History` has the accepted
-submits, the injected faults and the tasks' observed effects. An *invariant* is a guarantee that is checked against that
-history. *Maintenance* is an operator action during a fault, such as a rolling restart.
+A run's `History` has the accepted submits, the injected faults and the tasks' observed effects. An *invariant* is a
+guarantee that is checked against that history. *Maintenance* is an operator action during a fault, such as a rolling
+restart.
 """
 
 from __future__ import annotations

@@ -1,17 +1,16 @@
-"""Performs one chaos run: a test that injects faults into a temporary cluster under load.
+"""Performs one chaos run.
 
 `run_chaos` goes through these steps:
 
 1. Start Kafka brokers and nodes in a directory of their own, on loopback. A `Sandbox` gives the faults access to them.
-2. Submit tasks at a steady rate. Each task leaves evidence that it ran, called its *effect*: a line in `effects.log`,
-   or a transfer between accounts in a test database, the *bank*.
+2. Submit tasks at a steady rate. Each task leaves its effect: a line in `effects.log`, or a transfer between accounts
+   in a test database, the *bank*.
 3. Inject the planned faults, one at a time. During some of them, an operator action such as a rolling restart runs
    too, which is called *maintenance*.
 4. Wait for the cluster to recover and finish its tasks, and stop it.
 5. Read the effects. All processes have exited by then, so late effects are included.
 
-The result is a `History` of everything that was observed, in which tasks are identified by their integer *key*. The
-caller checks the history for broken guarantees.
+The result is a `History` of everything that was observed. The caller checks the history for broken guarantees.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Logs each chaos run as one line of JSON, and summarizes such a log as a table.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. In a log entry, `kept` says whether
-all invariants held, and `broken` counts the violations of each. A fault's *recovery time* runs from its end until all
-tasks that were due by then have run.
+In a log entry, `kept` says whether all invariants held, and `broken` counts the violations of each. A fault's *recovery
+time* runs from its end until all tasks that were due by then have run.
 """
 
 from __future__ import annotations

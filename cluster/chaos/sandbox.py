@@ -1,10 +1,9 @@
 """The sandbox of a chaos run: its temporary nodes, workers, brokers and network.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Faults act on the cluster through this
-class. Signals are sent by process ID, and only to processes that this run started.
+Faults act on the cluster through this class. Signals are sent by process ID, and only to processes that this run
+started.
 
-The *ledger* is the state that Raft replicates to every node. A node stores its copy in *journal* files. It opens a
-*session* in the ledger once its copy has caught up.
+A node stores its copy of the ledger in journal files. It opens a session in the ledger once its copy has caught up.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Loads the user's own handler and node settings for a chaos run.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Only settings that affect a node's
-behavior are used. Addresses, directories and secrets belong to a real cluster, which the run must never reach.
+Only settings that affect a node's behavior are used. Addresses, directories and secrets belong to a real cluster, which
+the run must never reach.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) 
 
 
 def key_argument(help: str) -> Any:
-    """Return an argument that takes task keys (integer IDs), as numbers or in the UUID form of Celery's task IDs."""
+    """Return an argument that takes task keys, as numbers or in the UUID form of Celery's task IDs."""
 
     def key(text: str) -> int:
         if (found := parse_key(str(text))) is None:

@@ -1,8 +1,7 @@
 """The client for asyncio. It has the same methods as `Client`, which documents them in full.
 
-The client has two parts. The *conversation* holds the protocol logic, and describes each call as *steps*: a generator
-in which each step is either a request or a pause. The *transport* does the I/O. `_run` connects the two. A *key* is a
-task's integer ID, which the client reserves from the cluster before it sends the task.
+`_run` connects the conversation to the transport. The client reserves a task's key from the cluster before it sends the
+task.
 """
 
 from __future__ import annotations

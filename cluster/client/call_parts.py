@@ -1,7 +1,4 @@
-"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly.
-
-A *key* is a task's integer ID. An *order key* is unrelated: tasks that share one run in the order of their submits.
-"""
+"""Splits tasks and keys into requests that fit in one message and that a node can answer quickly."""
 
 from __future__ import annotations
 

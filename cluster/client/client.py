@@ -1,8 +1,7 @@
 """The blocking client. `administration/` has its operator methods, and `async_client.py` its asyncio version.
 
-The client has two parts. The *conversation* holds the protocol logic, and describes each call as *steps*: a generator
-that yields each request to send or pause to take. The *transport* does the I/O. `_run` connects the two. A *key* is a
-task's integer ID, which the client reserves from the cluster before it sends the task.
+`_run` connects the conversation to the transport. The client reserves a task's key from the cluster before it sends the
+task.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The registry of this process's clients, which resets them after a fork.
 
-A client reserves task IDs (*keys*) in blocks. After a fork, as with `multiprocessing` or `gunicorn --preload`, parent
-and child would submit different tasks under the same keys, and these would count as one task. So in the child, each
-client discards its keys and gets a new *transport*, the object that holds its connections.
+A client reserves keys in blocks. After a fork, as with `multiprocessing` or `gunicorn --preload`, parent and child
+would submit different tasks under the same keys, and these would count as one task. So in the child, each client
+discards its keys and gets a new *transport*, the object that holds its connections.
 
 The child never uses the inherited gRPC channels. It does not close them either, because that could abort the parent's
 calls.

@@ -4,11 +4,11 @@ The blocking and asyncio clients drive the same steps, so the protocol is implem
 If a node is unavailable, the next one is tried. After each full round of the nodes, the steps pause with exponential
 backoff, until the caller's deadline.
 
-A *key* is a task's integer ID. The client reserves keys from the cluster in *blocks*, and *draws* one for each task
-before sending it. Repeating an unanswered submit therefore does not create a second task.
+The client reserves keys from the cluster in blocks, and *draws* one for each task before sending it. Repeating an
+unanswered submit therefore does not create a second task.
 
-An *order key* is something else: a string that makes the tasks that share it run in the order of their submission. If
-one of them is refused, the client does not send the later ones, because they would run before it.
+If a task with an order key is refused, the client does not send the later ones with that order key, because they would
+run before it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Polls the progress and results of many tasks for `TaskGroup`.
 
-A group can have 100,000 tasks, too many to fetch every status in each poll. A poll therefore sends only the tasks' keys
-(integer IDs), run-length encoded, and the node replies with a count per state and the keys that are still unfinished.
-This takes a few milliseconds, and the next poll asks only about the unfinished keys. Results are fetched separately,
-once their tasks have finished. A large set of keys is split into *parts*, one per request.
+A group can have 100,000 tasks, too many to fetch every status in each poll. A poll therefore sends only the tasks'
+keys, run-length encoded, and the node replies with a count per state and the keys that are still unfinished. This takes
+a few milliseconds, and the next poll asks only about the unfinished keys. Results are fetched separately, once their
+tasks have finished. A large set of keys is split into *parts*, one per request.
 
 This module does no I/O. Its methods return `Steps`: generators that yield requests and pauses, which the blocking or
 asyncio client carries out (`conversation.py`).

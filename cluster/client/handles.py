@@ -1,8 +1,8 @@
 """Task handles and task groups, which a submit returns. Each has an asyncio version.
 
-A *handle* refers to one task by its *key*, the task's integer ID, like Celery's `AsyncResult`. A *group* is a sequence
-of handles. So that blocking and asyncio groups can share their polling logic, it is kept in a `GroupFollower`, which
-does no I/O. Its methods return generators of requests, and a group passes them to `run`, which sends the requests.
+A *handle* refers to one task by its key, like Celery's `AsyncResult`. A *group* is a sequence of handles. So that
+blocking and asyncio groups can share their polling logic, it is kept in a `GroupFollower`, which does no I/O. Its
+methods return generators of requests, and a group passes them to `run`, which sends the requests.
 """
 
 from __future__ import annotations

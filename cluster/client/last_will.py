@@ -1,8 +1,7 @@
 """The program that reports a dead node to the other nodes, so that they take over its tasks immediately.
 
-A node holds its running tasks under a numbered *session*. Normally the other nodes must wait for the session's lease to
-expire. A helper process that outlives the node runs this program to close the session earlier
-(`node/members/last_will.py`):
+When a node dies, the other nodes must normally wait for the lease of its session to expire. A helper process that
+outlives the node runs this program to close the session earlier (`node/members/last_will.py`):
 
 `python -m quorate.cluster.client.last_will NODE SESSION ADDRESSES [CA CERTIFICATE]`
 

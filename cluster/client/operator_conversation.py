@@ -1,11 +1,9 @@
 """The client's side of the operator calls, such as listing members or changing a limit.
 
-The methods return *steps*: generators that yield requests (`Ask`), receive the responses and return the result. The
-blocking or asyncio client does the I/O. Most methods go through `ask`, which looks up the call's message types in
-`CALLS` and tries one node after another until one answers.
+The methods return steps. The blocking or asyncio client does the I/O. Most methods go through `ask`, which looks up the
+call's message types in `CALLS` and tries one node after another until one answers.
 
-In the parameters, `key` is a task's integer ID, `verb` names the action to take, and `who` is the operator's name,
-which is recorded with a change.
+In the parameters, `verb` names the action to take, and `who` is the operator's name, which is recorded with a change.
 """
 
 from __future__ import annotations
@@ -136,7 +134,7 @@ class OperatorConversation(Conversation):
     def resolve_doubts(
         self, keys: Sequence[int], decision: str, who: str, timeout_s: float
     ) -> Steps[list[ResolvedView]]:
-        """Record an operator's decision on whether tasks took effect, for tasks where that is unknown (*in doubt*).
+        """Record an operator's decision on whether tasks in doubt took effect.
 
         Returns one answer per key, and raises the same errors as `ask`.
         """

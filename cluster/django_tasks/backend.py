@@ -1,8 +1,7 @@
 """`QuorateBackend`: the class that Django's `TASKS` setting names.
 
-Each Django task is declared as a Quorate *handler*, a named function that workers run. A *key* is a task's integer ID
-in the cluster; a result ID contains the key and is signed with Django's `SECRET_KEY`. The *outbox* is a table in which
-tasks are committed together with the application's data, and from which a separate process submits them.
+Each Django task is declared as a Quorate handler. A result ID contains the task's key and is signed with Django's
+`SECRET_KEY`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Declares each Django task as a handler, named by its module path, and finds the tasks of a project.
 
-A *handler* is a function that Quorate's workers run by name. A Kafka record can select only a handler that is already
-declared. No name from a record or a result ID is ever imported, so neither can make a process load other code.
+A Kafka record can select only a handler that is already declared. No name from a record or a result ID is ever
+imported, so neither can make a process load other code.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Builds Django's `TaskResult` from a task's state in the cluster.
 
-A task's *key* is its integer ID in the cluster, and is part of the signed result ID. A `Run` has the details of a
-task's last attempt. A *dead* task has failed permanently. A task *in doubt* may or may not have had its effect, and is
+A task's key is part of the signed result ID. A `Run` has the details of a task's last attempt. A task in doubt is
 reported as running until an operator decides.
 """
 

@@ -2,9 +2,6 @@
 
 It compares three independent sources: the keys of the records in Kafka, the keys that the ledger has marked as
 executed, and the keys of the recorded effects. It uses none of the nodes' own counters.
-
-A key is the integer that identifies a task. The ledger is the state that Raft replicates to every node. An effect is
-what a run changes outside Quorate, such as a database row.
 """
 
 from __future__ import annotations

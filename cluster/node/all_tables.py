@@ -1,7 +1,6 @@
 """The tables that a node adds to the ledger, for code that opens a stored ledger without a node.
 
-The *ledger* is the state that Raft replicates to every node. A *table* is one part of that state, with its own commands
-and snapshot format.
+A *table* is one part of the ledger, with its own commands and snapshot format.
 """
 
 from __future__ import annotations

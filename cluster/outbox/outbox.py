@@ -1,7 +1,7 @@
 """`Outbox`: submit tasks inside the application's own database transaction.
 
-A task's *key* is its integer ID, which the cluster issues. A row is normally written with a key that the client has
-reserved. If none is available in time, the relay (`relay.py`) assigns one before it submits the task.
+A row is normally written with a task key that the client has reserved. If none is available in time, the relay
+(`relay.py`) assigns one before it submits the task.
 """
 
 from __future__ import annotations

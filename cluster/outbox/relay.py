@@ -1,14 +1,11 @@
 """`Relay`: submits committed outbox rows and then deletes them.
 
-The *outbox* is a table to which an application writes tasks, as rows, in its own database transaction.
-
 Each round takes rows in order, submits them in one call, and deletes those that the cluster has stored. The process may
 die at any step: a remaining row is submitted again with the same key and is therefore the same task. For the same
 reason, several relays may share a table. In PostgreSQL, a round locks its rows and other relays skip them. SQLite has a
 single lock for all writers, so no lock is held there during calls to the cluster.
 
-A task's *key* is its ID in the cluster. Its optional *order key* is unrelated: tasks that share one must be submitted
-in the order of their rows.
+Tasks that share an order key must be submitted in the order of their rows.
 
 Database and cluster outages are logged when they start and when they end, and the relay keeps retrying.
 """

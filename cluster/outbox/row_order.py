@@ -1,7 +1,7 @@
 """Keeps outbox rows with the same order key in order, although relays skip rows that are locked or postponed.
 
-Each row is a task that a relay will submit, and tasks that share an *order key* must run in the order in which they
-were written. Row IDs sort in that order. A relay submits a row only together with all earlier rows of its order key, or
+Each row is a task that a relay will submit, and tasks that share an order key must run in the order in which they were
+written. Row IDs sort in that order. A relay submits a row only together with all earlier rows of its order key, or
 after those have left the table. A row's `try_ms` is the time of its next submit, or None if relays have given up on it.
 
 Rows with the same debounce key are kept in order too, so that the last one sets the arguments of their task. They do

@@ -1,4 +1,4 @@
-"""Run-length encoding of sets of task keys (integer IDs), for the API call that counts tasks by state.
+"""Run-length encoding of sets of task keys, for the API call that counts tasks by state.
 
 Runs are in ascending order. Each is two numbers: its distance from the end of the previous run, and its length. Tasks
 that were submitted together have adjacent keys, so 100,000 of them usually take a few dozen numbers.

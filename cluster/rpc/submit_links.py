@@ -3,9 +3,9 @@
 The *submit port* is a TCP port that takes the messages of gRPC's Submit at a lower cost (`submit_frames.py`). A node
 advertises it in its gRPC responses, with a random *proof* that it repeats as the greeting on each connection.
 
-A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its key
-(its ID), so a repeated submit is the same task. Connections are opened in the background, so that an unreachable port
-delays no submit.
+A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its
+key, so a repeated submit is the same task. Connections are opened in the background, so that an unreachable port delays
+no submit.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Starts and stops a node's gRPC server and submit port. `servicer.py` implements the calls.
-
-The *submit port* is an additional TCP port that accepts submits at a lower cost than gRPC.
-"""
+"""Starts and stops a node's gRPC server and submit port. `servicer.py` implements the calls."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 Every call has a deadline: the caller's, or `CALL_S` if it gave none. A waiting call returns after `WAIT_SLICE_S`,
 and the client calls again, so a client that disappears leaves no state on the node.
 
-Tasks are identified by integer *keys*. `answer` runs a call's work and turns its errors into gRPC status codes.
+`answer` runs a call's work and turns its errors into gRPC status codes.
 """
 
 from __future__ import annotations

@@ -3,11 +3,9 @@
 `TaskLife` does no I/O: it takes events and returns instructions. It makes every decision about the task, such as when
 to run it, retry it or move it to the dead-letter queue. This module only carries out the instructions, immediately:
 
-- Ledger instructions go to a real *ledger*, the state that a cluster replicates with Raft. The ledger records which
-  node has the exclusive right to run a task (a *claim*), and the task's outcome.
+- Ledger instructions go to a real ledger.
 - Store instructions, which a node would write to Kafka, go to a callback.
-- A run of the handler, or of a *check* (a function that tells whether an earlier run took effect), is left in `pending`
-  for the caller, who reports its end to `finish`.
+- A run of the handler, or of a check, is left in `pending` for the caller, who reports its end to `finish`.
 
 The state machine's timers (the wait before a check, and the pauses between inconclusive checks) run on a private clock
 that jumps ahead, so a test never waits for them.

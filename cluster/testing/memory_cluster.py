@@ -3,8 +3,7 @@
 The real server code calls them, so clients behave as with a real cluster. Calls that manage nodes, lanes and limits
 have no meaning in one process and are refused.
 
-Tasks are identified by integer *keys*. The *ledger* issues them and records each task's outcome; a real cluster
-replicates it with Raft. Parameters that only a real node needs, such as `timeout_s`, are ignored.
+The ledger is not replicated. Parameters that only a real node needs, such as `timeout_s`, are ignored.
 """
 
 from __future__ import annotations

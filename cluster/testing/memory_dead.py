@@ -1,7 +1,7 @@
 """The dead-letter queue of an in-memory cluster: a list of records, searched and resolved as on a node.
 
 To *settle* a dead task is to retry or discard it. As in the Kafka topic, that appends a second record with the task's
-key (its ID). The *ledger* issues keys and records the outcome of each task.
+key.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Implements the functions of `node/api/queue_api.py` for an in-memory cluster.
 
-They count and list the unfinished tasks. A task is *in doubt* if it is unknown whether it took effect, so that an
-operator must decide. A task's *envelope* is its decoded record, with the handler, arguments and options.
+They count and list the unfinished tasks.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """The schedules of an in-memory test cluster, fired by the same logic as in a real cluster.
 
-Schedules are stored in a table of the *ledger*, the state that a real cluster replicates with Raft. The table changes
-only through commands, which the imported functions `add`, `change`, `fire` and `confirm` build. An `Agenda` mirrors the
-table, and orders the schedules by their next due time.
+Schedules are stored in a table of the ledger. The table changes only through commands, which the imported functions
+`add`, `change`, `fire` and `confirm` build. An `Agenda` mirrors the table, and orders the schedules by their next due
+time.
 
-A *firing* is one occurrence of a schedule. It is first recorded in the table with the key (the ID) of its task, then
-submitted as a task, and then confirmed. Until it is confirmed, it is *open*.
+A firing is first recorded in the table with the key of its task, then submitted as a task, and then confirmed. Until it
+is confirmed, it is *open*.
 """
 
 from __future__ import annotations

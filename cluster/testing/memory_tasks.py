@@ -1,19 +1,14 @@
 """The tasks of an in-memory test cluster: a queue in place of Kafka, and the node's own logic for every decision.
 
 Submits are validated and encoded by the functions that a real node uses. There are no limits or node failures. Each
-task has an integer ID, its *key*, and is stored as the Kafka record that a node would write. Decoding the record gives
-an *envelope*, with the handler, arguments and options.
-
-The *ledger*, which a real cluster replicates with Raft, issues the keys and records each task's outcome. It also
-records *claims*. A claim is the exclusive right to run a task.
+task is stored as the Kafka record that a node would write.
 
 This module calls no handlers. `TaskRuns` (`task_runs.py`) does, in this loop:
 
 1. `begin_attempt` creates a `Delivery`, which takes the task through the node's state machine, and returns a *step*.
 2. The caller executes the step and passes its outcome to `finish_step`, which returns the next step, if any.
 
-A step is either a run of the handler or a *check*, a function that tells whether an earlier run took effect. If the
-check cannot tell, the task is *in doubt* and waits for an operator.
+A step is either a run of the handler or a check.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Decides when the tasks of an in-memory test cluster run.
 
 By default, a task runs only when the test asks for it. In *eager mode* (`at_once`), it runs as soon as it is due: after
-each request, the client calls `take_due` and passes the resulting *keys* (task IDs) to `run_submitted`.
+each request, the client calls `take_due` and passes the resulting keys to `run_submitted`.
 
 Blocking and asyncio clients share this logic, so it is written as generators (`Steps`). A generator yields a task to
 run, a list of tasks to run as one batch, or a number of seconds to sleep. `drive` or `drive_awaited` performs each
@@ -218,8 +218,8 @@ class TaskRuns:
     def _finish_attempts(self, pending: dict[int, Task], batch_handler: str | None, scope: _RunScope) -> Steps[None]:
         """Finish one attempt of each task. `batch_handler` is the name of their handler if it takes batches.
 
-        An attempt may take several calls: the handler can be preceded by its *check*, a function that reports whether
-        an earlier attempt took effect. `pending` has the next call of each task, by key.
+        An attempt may take several calls: the handler can be preceded by its check. `pending` has the next call of each
+        task, by key.
         """
         tasks = self._cluster.tasks
         while pending:

@@ -1,9 +1,8 @@
 """Validates the delivery guarantee that a submit requests instead of its handler's.
 
-A submit may only override at-least-once, with at-most-once or exactly-once. The latter needs a handler with a *check*,
-a function that tells whether an earlier run took effect. The option is stored in the task's record (its envelope) only
-if it changes something, which keeps most records short. The node that runs the task validates it again, against its own
-version of the handler.
+A submit may only override at-least-once, with at-most-once or exactly-once. The latter needs a handler with a check.
+The option is stored in the task's envelope only if it changes something, which keeps most records short. The node that
+runs the task validates it again, against its own version of the handler.
 """
 
 from __future__ import annotations

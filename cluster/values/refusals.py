@@ -3,12 +3,6 @@
 The answer to each submitted task is a `Submitted` object. A *refusal* is such an answer with its `error` set. Each
 `refuse_*` function checks one aspect of a task, and returns either a refusal or None if the task passes. The module
 also has the error messages and digests that the submit code paths share, so that they all treat a task alike.
-
-Three similar terms appear here:
-
-- A task's *key* is its integer ID.
-- Its *unique value* is an idempotency key, chosen by the caller.
-- Its *order key* is also chosen by the caller. Tasks that share one run in the order in which they were submitted.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""The definition of a schedule, and its policies for missed and overlapping firings (occurrences).
+"""The definition of a schedule, and its policies for missed and overlapping firings.
 
-The same plain value travels from the client into the state that Raft replicates. The receiving node validates it with
-`checked` (`node/schedules/schedule_check.py`) before it proposes it, and replicas do not validate it again. They
-therefore agree even if their libraries accept different cron expressions or time zones.
+The same plain value travels from the client into the ledger. The receiving node validates it with `checked`
+(`node/schedules/schedule_check.py`) before it proposes it, and replicas do not validate it again. They therefore agree
+even if their libraries accept different cron expressions or time zones.
 """
 
 from __future__ import annotations

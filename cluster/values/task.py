@@ -3,10 +3,6 @@
 A task's *key* is its ID, a positive 64-bit integer. Names that end in `_s` are durations in seconds. Times that end in
 `_ms` are milliseconds since the Unix epoch.
 
-The *ledger* is the state that the nodes replicate with Raft. It records outcomes and *claims*, which give one node's
-*session* the right to run a task. A *check* is a function that tells whether an exactly-once task has taken effect. A
-*lane* is a class of tasks with similar cost.
-
 The fields of `NewTask` that have a help text define the task options. `client.options`, task files, the CLI, the wire
 format and schedules either derive from them or are compared with them by `tests/unit/cluster/clients/test_options.py`.
 """

@@ -1,4 +1,4 @@
-"""The UUID form of a task key (its integer ID), for applications that expect task IDs to be UUIDs.
+"""The UUID form of a task key, for applications that expect task IDs to be UUIDs.
 
 It is a version 8 UUID, which leaves 30 hex digits free. The last 16 are the key, so finding the task needs no lookup.
 The first 14 are a salt that the submitter draws, because every cluster issues the same keys and applications keep IDs

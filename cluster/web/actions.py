@@ -2,7 +2,7 @@
 
 Each action is an async generator that takes a client, the request's parameters and `who`, the name of the logged-in
 user. It yields messages for the browser. An action on many tasks reports its progress after each batch. It can be
-interrupted and started again: no task is retried twice. Tasks are identified by integer *keys*.
+interrupted and started again: no task is retried twice.
 
 `ACTIONS` lists the actions by name. Similar actions are built by one `_..._action` function, whose `outcome_text` is
 the wording for the final message, such as "discarded" in "3 discarded".

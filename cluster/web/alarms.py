@@ -1,6 +1,6 @@
 """The alarms of the web UI: problems that need an operator's attention.
 
-They are derived from the nodes' status reports. A *lane* is one of four classes of tasks with similar cost.
+They are derived from the nodes' status reports.
 """
 
 from __future__ import annotations

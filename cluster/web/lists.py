@@ -1,7 +1,6 @@
 """The lists and task details of the web UI, which are queried on request and limited in size and time.
 
-Task keys (IDs) are sent as strings, because JavaScript rounds integers of more than 53 bits. A *dead* task is in the
-dead-letter queue. A task is *in doubt* if it is unknown whether it took effect.
+Task keys are sent as strings, because JavaScript rounds integers of more than 53 bits.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 No state is kept here: each scrape reads the node's existing counters. Per-node metrics can be summed across nodes.
 Cluster-wide metrics say so in their help text; every node reports them, so aggregate them with the maximum.
-
-The *ledger* is the state that Raft replicates, and a *lane* is one of four classes of tasks with similar cost.
 """
 
 from __future__ import annotations

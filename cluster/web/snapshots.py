@@ -88,9 +88,8 @@ def history(runs: Iterable[RunsView]) -> Json:
 def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
     """Return the load of each lane, the longest-running tasks, the workers and recent scheduling decisions.
 
-    A *lane* is one of four classes of tasks with similar cost, such as `cpu-short`. In the result, "reasons" has the
-    scheduling decisions, and "beside" the backlog outside the lanes, such as delayed tasks. "away" lists the nodes that
-    did not respond.
+    In the result, "reasons" has the scheduling decisions, and "beside" the backlog outside the lanes, such as delayed
+    tasks. "away" lists the nodes that did not respond.
     """
     available = [response.value for response in views if response.value is not None]
     # Every node reports the cluster's backlog, so use the most recent report.
@@ -161,7 +160,7 @@ def handlers(
     limits: LimitsView,
     node_names: Mapping[str, str],
 ) -> Json:
-    """Return the statistics and settings of each handler (task function), and where the handlers were loaded from.
+    """Return the statistics and settings of each handler, and where the handlers were loaded from.
 
     Args:
         runs: Each node's counters per handler.

@@ -1,8 +1,7 @@
 """Turns a function into a Celery task, and the task into a Quorate handler.
 
 `task_class` builds a `Task` subclass around the function, and `initialize` sets up the task object as an instance of
-that class. `declare` then registers the task's *handler*: the function that a Quorate worker calls to run the task,
-with options such as a time limit.
+that class. `declare` then registers the task's handler, with options such as a time limit.
 
 Most applications finish their configuration after they define their tasks, so these steps can be repeated. Replacing
 `app.Task` repeats all three for the tasks that have no `base` of their own. Changing a setting that affects the

@@ -1,6 +1,6 @@
 """Translates the options of a Celery task into handler options and warnings.
 
-A handler is the function that a Quorate worker calls for a task, and its options are the arguments of `@handler`.
+A handler's options are the arguments of `@handler`.
 
 Without `acks_late`, Celery acknowledges a task before running it, so a started task never starts again and is lost if
 its worker dies. That corresponds to the at-most-once guarantee, and lost tasks appear in the dead-letter queue. With

@@ -53,8 +53,8 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         due = max(now, eta or now)  # `expires_s` counts from the due time
         options["expires_s"] = max(MIN_EXPIRY_S, (expires - due).total_seconds())
     if (task_id := celery_options.get("task_id")) is not None:
-        # A task ID contains the task's key, which is Quorate's integer ID, and a random salt. Without a
-        # `task_id`, the salt comes from the option "salt", which `submits.py` adds.
+        # A task ID contains the task's key and a random salt. Without a `task_id`, the salt comes from the option
+        # "salt", which `submits.py` adds.
         options["key"] = key_of(task_id)
     expires_before_due = options.get("expires_s") == MIN_EXPIRY_S
     metadata = CallMetadata(

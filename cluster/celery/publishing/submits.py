@@ -1,7 +1,7 @@
 """Submits a task by name: turns a Celery call into the task that the cluster stores.
 
-The cluster identifies a task by an integer *key*. The application sees either that key, or a UUID that is made of the
-key and a random *salt*, depending on its settings.
+The application sees either the task's key, or a UUID that is made of the key and a random *salt*, depending on its
+settings.
 """
 
 from __future__ import annotations

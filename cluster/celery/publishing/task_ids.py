@@ -1,7 +1,7 @@
 """Converts between task keys and the IDs that an application sees.
 
-A key is the integer by which the cluster identifies a task. An ID is that key in decimal, or a UUID that contains the
-key and a random *salt*. The salt keeps IDs unique across clusters, which all issue the same keys.
+An ID is the task's key in decimal, or a UUID that contains the key and a random *salt*. The salt keeps IDs unique
+across clusters, which all issue the same keys.
 """
 
 from __future__ import annotations

@@ -29,8 +29,8 @@ EXPIRED = "it expired before it was due"
 class WorkerRun:
     """One attempt of `task`.
 
-    `args` and `kwargs` are the stored arguments. `context` is Quorate's description of the run, with the task's key
-    (its integer ID) and the attempt number, which starts at 1.
+    `args` and `kwargs` are the stored arguments. `context` is Quorate's description of the run, with the task's key and
+    the attempt number, which starts at 1.
     """
 
     def __init__(self, task: Task, context: Context, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:

@@ -1,9 +1,5 @@
 """The checkers of a chaos run: one function per invariant, which finds its violations. `invariants.py` lists them.
 
-A chaos run injects faults into a cluster while it submits tasks. Each task leaves evidence that it ran, called its
-*effect*: a line in a file, or a transfer between two test accounts. The run's `History` records the submits, the faults
-and the effects. A task is identified by its integer `key`.
-
 The checkers trust effects more than the cluster. They use the task states that the cluster reports only where effects
 cannot answer the question, such as whether a task has finished.
 
@@ -31,8 +27,8 @@ from quorate.cluster.chaos.checking.queries import (
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 
-# The shortest fault that can cost a node its *session*, its lease in the ledger (the state that Raft replicates). A
-# session lasts 11 s and was last renewed at most 2.5 s before the fault. That leaves 8.5 s, rounded down here.
+# The shortest fault that can cost a node its session. A session lasts 11 s and was last renewed at most 2.5 s before
+# the fault. That leaves 8.5 s, rounded down here.
 SESSION_LOSS_S = 8.0
 CATCH_UP_S = 5.0  # time for a returning node to catch up with the ledger
 CLOCK_TOLERANCE_S = 0.002  # nodes store times in whole milliseconds
@@ -182,7 +178,7 @@ def _duplicate_effects(history: History, task_type: TaskType) -> list[Violation]
 
 
 def find_split_unique_values(history: History) -> list[Violation]:
-    """Find unique values (idempotency keys) whose submits created more than one task."""
+    """Find unique values whose submits created more than one task."""
     keys: dict[str, set[int]] = defaultdict(set)
     for submit in history.accepted:
         if submit.unique:

@@ -1,7 +1,5 @@
 """The input of the checkers: the accepted submits, their actual effects and the final task states.
 
-A chaos run injects faults into a cluster under load, and checkers then search its `History` for broken guarantees. An
-*effect* is what a task wrote outside the cluster. In all records, `key` is the task's integer ID.
 Times are wall-clock seconds, which all processes on the machine share.
 
 Two parts of the workload use a database. A *transfer* is an exactly-once task that moves money between two accounts,
@@ -124,7 +122,7 @@ class OffsetSample:
     """The tasks that Kafka would deliver again after a crash, read between `began_s` and `ended_s`.
 
     `open_keys` are the keys of those tasks. They lie at or above their partition's committed offset, and no checkpoint
-    (a stored list of a partition's unfinished tasks) shows them as finished.
+    shows them as finished.
     """
 
     began_s: float

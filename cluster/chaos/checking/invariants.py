@@ -1,7 +1,6 @@
 """Lists the invariants of a chaos run, each with its checker, and checks a history against all of them.
 
-A chaos run injects faults into a cluster under load. Its history records the submits, the faults and what the tasks
-did. Each invariant has a stable name, which is its key in `INVARIANTS`, and a title for people to read.
+Each invariant has a stable name, which is its key in `INVARIANTS`, and a title for people to read.
 """
 
 from __future__ import annotations
@@ -35,8 +34,7 @@ INVARIANTS: dict[str, Invariant] = {
         "Exactly-once transfers happen once", checkers.find_duplicate_transfers
     ),
     "the sum of all accounts holds": Invariant("Account balances match the transfers", checkers.find_wrong_balances),
-    # A *check* tells the cluster whether an interrupted attempt took effect. An observing check only looks for the
-    # effect, and cannot stop an attempt that is still running.
+    # An observing check only looks for the effect, and cannot stop an attempt that is still running.
     "exactly-once tasks whose check only looks have one effect": Invariant(
         "Slow exactly-once tasks with an observing check take effect once", checkers.find_duplicate_slow_effects
     ),

@@ -1,9 +1,4 @@
-"""Computes the statistics in the report of a chaos run. They do not decide whether the run passed.
-
-A chaos run injects faults into a cluster while it submits tasks. Each task leaves evidence that it ran, called its
-*effect*: a line in a file, or a transfer between two test accounts. The run's `History` records the accepted submits,
-the faults and the effects. In all of these records, `key` is the task's integer ID.
-"""
+"""Computes the statistics in the report of a chaos run. They do not decide whether the run passed."""
 
 from __future__ import annotations
 

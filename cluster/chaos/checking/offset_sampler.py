@@ -1,7 +1,7 @@
 """Periodically samples which tasks Kafka would deliver again, without asking any node.
 
 A chaos run uses the samples to verify that no offset is committed past a task that has not run yet. A sample holds the
-keys (integer IDs) of the tasks, and `prefix` is the name prefix of the cluster's topics.
+keys of the tasks, and `prefix` is the name prefix of the cluster's topics.
 """
 
 from __future__ import annotations

@@ -1,9 +1,5 @@
 """Answers questions about a chaos run's history, such as which tasks ran and which were allowed to be lost.
 
-A chaos run injects faults into a cluster while it submits tasks. Each task leaves evidence that it ran, called its
-*effect*: a line in a file, or a transfer between two test accounts. The `History` records the submits, the faults and
-the effects. A task is identified by its integer `key`.
-
 With `--acks 1`, a Kafka broker acknowledges a record before it is replicated, so a broker failover may lose it. Tasks
 that were submitted around the time of such a failover are *at risk*, and losing them does not fail the run.
 """

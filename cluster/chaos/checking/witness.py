@@ -1,7 +1,7 @@
 """Counts the effects of the user's own handler at a location that the user names.
 
-A chaos run can submit tasks of the user's own function (handler) while it injects faults. `--witness` says where those
-tasks leave their effects, so that lost and repeated ones can be found.
+A chaos run can submit tasks of the user's own handler while it injects faults. `--witness` says where those tasks leave
+their effects, so that lost and repeated ones can be found.
 
 The location has one line or row per effect, which holds the sequence number of the submit. It is one of:
 

@@ -1,7 +1,7 @@
 """Defines the faults of a node's ledger disk: failing, read-only, wiped, corrupted, full and slow.
 
-The ledger is the state that Raft replicates, and each node keeps a copy on its disk. A chaos run calls `begin` to
-inject a fault into the nodes in `names`, and `end` to undo it. `sandbox` is the run's temporary cluster.
+A chaos run calls `begin` to inject a fault into the nodes in `names`, and `end` to undo it. `sandbox` is the run's
+temporary cluster.
 
 Every fault has a `name`, a `target` from which the nodes are chosen, a range `lasts_s` for its duration, an estimate
 `recovery_s` of how long ending it takes, and the operator actions that may run meanwhile (`allowed_maintenance`).
@@ -97,7 +97,7 @@ class WipeDisk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CorruptDisk:
-    """Kills a node and flips one bit of its journal, the file that holds its Raft log.
+    """Kills a node and flips one bit of its journal.
 
     A node that reports the damage is restarted without its ledger.
     """

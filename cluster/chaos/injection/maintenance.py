@@ -1,7 +1,7 @@
 """Performs operator actions during a fault: a rolling restart or a membership change.
 
 In a chaos run, an action starts together with a fault, in its own thread, and each step has a deadline. The next fault
-waits for the action to finish. `sandbox` is the run's temporary cluster, and a member is a node of its Raft group.
+waits for the action to finish. `sandbox` is the run's temporary cluster.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Stores the accounts and transfers of a chaos run, in an SQLite file or on the user's PostgreSQL server.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Its exactly-once tasks transfer money
-between these accounts, so a lost or repeated task shows in the tables. A transfer's `number` is the sequence number of
-its submit, and `key` is its task's ID.
+The run's exactly-once tasks transfer money between these accounts, so a lost or repeated task shows in the tables. A
+transfer's `number` is the sequence number of its submit, and `key` is its task's ID.
 
 On a server, the tables are in a temporary schema that is dropped after the run. An *address* is an SQLite URI or a
 PostgreSQL connection string; workers read it from their environment. Numbers are formatted into the SQL because the two

@@ -1,12 +1,8 @@
 """Defines the handlers of the chaos workload, which record their effects outside the cluster.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. A task's *effect* is a line in a file
-or a bank transfer. Most tasks sleep before and after their effect, so that faults occur on both sides of it. The limit
-of `RETRY` is very high, so a permanent failure under that policy means that the cluster gave up on a task.
-
-An exactly-once handler has a *check*: a function that gets the same arguments and reports whether the effect has
-already happened. The cluster calls it before it repeats an interrupted run. `lane` is the handler's cost class, which
-selects its workers. `context.key` is the task's ID.
+A task's effect is a line in a file or a bank transfer. Most tasks sleep before and after their effect, so that faults
+occur on both sides of it. The limit of `RETRY` is very high, so a permanent failure under that policy means that the
+cluster gave up on a task.
 
 Common arguments: `effects` is the path of the file that gets one line per effect, `task_type` the value of a
 `TaskType`, `number` the submit's sequence number, and `work_s` how long the task sleeps.

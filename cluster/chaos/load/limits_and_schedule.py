@@ -1,8 +1,7 @@
 """Sets up and ends the periodic schedule and the cluster-wide limits of a chaos run.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. The *backlog* is a large number of
-tasks that a rate limit holds back until the faults are over. `effects` is the file to which each task appends a line,
-and a `deadline` is a time on the monotonic clock.
+The *backlog* is a large number of tasks that a rate limit holds back until the faults are over. `effects` is the file
+to which each task appends a line, and a `deadline` is a time on the monotonic clock.
 """
 
 from __future__ import annotations

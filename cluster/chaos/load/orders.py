@@ -1,8 +1,7 @@
 """The outbox workload of a chaos run: shop orders that each submit a task in their database transaction.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. The *outbox* is a table in which tasks
-are committed together with the application's data, and the *relay* submits its rows to the cluster. Some transactions
-are rolled back, and their tasks must never run. The relay is a separate process, so that it can be killed.
+Some transactions are rolled back, and their tasks must never run. The relay is a separate process, so that it can be
+killed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Submits the chaos workload at a low, steady rate, and records each acknowledgment before continuing.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. An unanswered submit is repeated with
-the same *key* (task ID) until it is answered, as an application should do. `number` is a submit's sequence number.
+An unanswered submit is repeated with the same key until it is answered, as an application should do. `number` is a
+submit's sequence number.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Generates the tasks of a chaos run from its seed, and reads their effects.
 
-A chaos run (`quorate chaos`) injects faults into a temporary cluster under load. Each task has a randomly drawn
-`TaskType`, which tests one guarantee or feature. The task functions (handlers) are in `handlers.py`, and `work_s` tells
-them how long to sleep. A task leaves evidence that it ran, called its *effect*: a line in the file `effects`, or a
-transfer between test accounts (`bank.py`).
+Each task has a randomly drawn `TaskType`, which tests one guarantee or feature. The handlers are in `handlers.py`, and
+`work_s` tells them how long to sleep.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """`quorate ledger`: backs up and inspects a ledger, and restores it after a quorum of disks is lost.
 
-The *ledger* is the state that Raft replicates to every node. It records the members, which task IDs (*keys*) have been
-issued and executed, and the idempotency keys (*unique values*) in use. The tasks themselves are in Kafka. These
-commands work on a ledger's files and contact no node.
+The ledger records the members, which keys have been issued and executed, and the unique values in use. The tasks
+themselves are in Kafka. These commands work on a ledger's files and contact no node.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""`quorate member`: lists the members of the Raft group and changes them, one node at a time.
-
-A *voter* is a member that counts toward the quorum. A non-voting node runs tasks and receives the replicated state (the
-*ledger*), but does not vote.
-"""
+"""`quorate member`: lists the members of the Raft group and changes them, one node at a time."""
 
 from __future__ import annotations
 

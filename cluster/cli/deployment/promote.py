@@ -1,7 +1,4 @@
-"""`quorate member promote`: turns non-voting nodes into voters.
-
-A *voter* is a member of the Raft group that counts toward the quorum. A non-voting node runs tasks but does not vote.
-"""
+"""`quorate member promote`: turns non-voting nodes into voters."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """`quorate member roll`: restarts the nodes one at a time while the cluster keeps working.
 
-A node opens a new numbered *session* whenever it starts, so a changed session number shows that it has restarted.
-`node.peer` is a node's Raft address, and `node_s` the time allowed for each node's restart.
+A node opens a new session whenever it starts, so a changed session number shows that it has restarted. `node.peer` is a
+node's Raft address, and `node_s` the time allowed for each node's restart.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""`quorate worker`: runs a remote worker for Python handlers in the foreground until SIGTERM or SIGINT.
-
-A *remote worker* is started separately from a node, connects to it over gRPC and runs tasks for it.
-"""
+"""`quorate worker`: runs a remote worker for Python handlers in the foreground until SIGTERM or SIGINT."""
 
 from __future__ import annotations
 

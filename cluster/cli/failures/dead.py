@@ -1,12 +1,11 @@
 """`quorate dead`: lists, shows, retries and discards tasks in the dead-letter queue.
 
-A task that has failed permanently is *dead*, and is stored in the dead-letter topic in Kafka. An operator *settles* it
-by retrying or discarding it. Each API call processes one page of that topic, and stores its changes before it reports
-them. An interrupted command can therefore be run again without losing or repeating anything.
+An operator *settles* a dead task by retrying or discarding it. Each API call processes one page of the dead-letter
+topic, and stores its changes before it reports them. An interrupted command can therefore be run again without losing
+or repeating anything.
 
-The command line identifies a task by its *key*, the integer task ID. A record that is not a valid task has the key 0,
-so it is identified by its PARTITION:OFFSET instead, which the API calls its `place`. Every command accepts both
-forms in its `names` argument.
+The command line identifies a task by its key. A record that is not a valid task has the key 0, so it is identified by
+its PARTITION:OFFSET instead, which the API calls its `place`. Every command accepts both forms in its `names` argument.
 """
 
 from __future__ import annotations

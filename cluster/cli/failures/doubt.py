@@ -1,12 +1,9 @@
 """`quorate doubt`: inspects and resolves tasks in doubt, and lists possible duplicate effects.
 
-When a run is interrupted, Quorate can call the handler's *check*, a function that looks for the task's side effect. If
-the check cannot tell whether the effect happened, the task is *in doubt*, and an operator decides whether it runs
-again. The commands `list`, `show` and `resolve` serve that decision. They identify a task by its integer ID, its *key*.
+The commands `list`, `show` and `resolve` let an operator decide whether a task in doubt runs again.
 
-Every run belongs to a *session* of its node, a numbered period that ends when the node stops or its lease expires.
-Another session can then take over the task. If the original run still finishes after that, it is *overtaken*, and the
-effect may have happened twice. The command `overtaken` lists these runs.
+When a node's session ends, another session can take over its tasks. If the original run still finishes after that, it
+is *overtaken*, and the effect may have happened twice. The command `overtaken` lists these runs.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`quorate tasks`: lists recently finished runs, newest first.
 
-A *run* is one attempt at a task, and a *key* is a task's integer ID. The runs come from the cluster's history. Under
-high load, some successful runs are counted but not recorded; a page of the history reports their number as `left_out`.
+The runs come from the cluster's history. Under high load, some successful runs are counted but not recorded; a page of
+the history reports their number as `left_out`.
 """
 
 from __future__ import annotations

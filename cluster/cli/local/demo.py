@@ -1,9 +1,8 @@
 """`quorate demo`: runs a job on a local cluster, kills the leader, and verifies that no task is lost.
 
 Each file of the standard library becomes one task. `quorate.cluster.local.audit` compares three sources that are
-independent of this program's counters: Kafka for submitted tasks, the *ledger* (the state that Raft replicates) for
-executed tasks, and an SQLite file for their *effects*, the rows that the tasks write. A *key* is a task's integer ID. A
-*dead* task has failed permanently.
+independent of this program's counters: Kafka for submitted tasks, the ledger for executed tasks, and an SQLite file for
+their effects, the rows that the tasks write.
 """
 
 from __future__ import annotations

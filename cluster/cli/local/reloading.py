@@ -1,8 +1,8 @@
 """Reloads handlers on every node of a cluster, and waits until the new code is live.
 
-A *source* is a place from which a node loads handlers, such as Python modules, a plugin or a jar. Each node reports its
-sources in a `HandlersView`. For each source, `version` is the version in use, and `newest` the one that was requested
-last. They differ while the new code loads, and after it was rejected. Nodes before 0.3.0 leave `newest` empty.
+Each node reports its handler sources in a `HandlersView`. For each source, `version` is the version in use, and
+`newest` the one that was requested last. They differ while the new code loads, and after it was rejected. Nodes before
+0.3.0 leave `newest` empty.
 """
 
 from __future__ import annotations

@@ -129,7 +129,7 @@ def up(
             raise type(error)(f"{str(error).splitlines()[0]}; {advice}") from None
         cluster.leave()  # the processes keep running after this command exits
         with Client(",".join(node["api"] for node in description["nodes"])) as client:
-            for line in ledger_loss(client.nodes()):  # warns if the state that Raft replicates was recently lost
+            for line in ledger_loss(client.nodes()):  # warns if the ledger was recently lost
                 echo(line, err=True)
             if json_output:
                 print_json(description)

@@ -1,9 +1,4 @@
-"""`quorate labels`: shows the lane learned for each handler and kind, and the measurements behind it.
-
-A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`. A *kind*
-is an optional name for a subset of a handler's tasks that is measured separately. The cluster chooses the lane by
-measuring runs, and that choice is called a *label*.
-"""
+"""`quorate labels`: shows the lane learned for each handler and kind, and the measurements behind it."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """`quorate lanes`: shows the queued and running tasks per lane and node, and recent scheduling decisions.
 
-A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`. A
-*runner* is a worker process, and a *slot* is its capacity to run one task. The *backlog* is the estimated run time of
-unfinished tasks. Each node answers with a `LanesView`, whose `reasons` are its recent scheduling decisions.
+Each node answers with a `LanesView`, whose `reasons` are its recent scheduling decisions.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """`quorate nodes`: shows the state, leader, round-trip times and lanes that each reachable node reports.
 
-A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`. Each node
-answers with a `NodeView`, whose `peers` are the Raft members as that node sees them.
+Each node answers with a `NodeView`, whose `peers` are the Raft members as that node sees them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """`quorate queue`: counts and lists unfinished tasks, and runs delayed tasks early.
 
-An *unfinished* task is waiting, running, delayed or awaiting a retry. A *key* is a task's integer ID. A task is *in
-doubt* if it may or may not have had its effect, and waits for an operator's decision.
+An *unfinished* task is waiting, running, delayed or awaiting a retry.
 """
 
 from __future__ import annotations

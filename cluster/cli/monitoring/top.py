@@ -1,7 +1,6 @@
 """`quorate top`: shows a live, full-screen view of the cluster.
 
-Each refresh takes a snapshot, and `activity` computes rates from the last two. A *lane* is one of four classes of tasks
-with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
+Each refresh takes a snapshot, and `activity` computes rates from the last two.
 """
 
 from __future__ import annotations

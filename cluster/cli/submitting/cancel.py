@@ -1,7 +1,6 @@
 """`quorate cancel`: cancels tasks by key, or all tasks that were submitted from a file.
 
-A *key* is a task's integer ID. The cluster answers with one `Cancellation` per key, which is truthy if the task is
-cancelled.
+The cluster answers with one `Cancellation` per key, which is truthy if the task is cancelled.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """`quorate outbox`: runs the outbox relay, and manages the tasks that the cluster refused.
 
-The *outbox* is a table in the application's database, in which tasks are committed together with the application's
-data. The *relay* submits its rows to the cluster. A task that the cluster refuses stays in the table with its error.
-The commands select rows by their outbox ID, which differs from the task's *key*, its ID in the cluster.
+A task that the cluster refuses stays in the outbox table with its error. The commands select rows by their outbox ID,
+which differs from the task's key.
 """
 
 from __future__ import annotations

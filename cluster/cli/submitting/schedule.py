@@ -1,7 +1,6 @@
 """`quorate schedule`: manages cron, interval and one-time schedules.
 
-A *firing* is one occurrence of a schedule, and creates one task. In a `ScheduleView`, `coming` lists the next fire
-times; as an argument, `coming` says how many of them to fetch.
+In a `ScheduleView`, `coming` lists the next fire times; as an argument, `coming` says how many of them to fetch.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""`quorate status`: shows the state of tasks, or the health of the cluster.
-
-A *key* is a task's integer ID. A *claim* is a node's right to run a task. It belongs to the node's *session*, a
-numbered period that ends when the node stops or its lease expires. A task is *in doubt* if it may or may not have had
-its effect, and waits for an operator's decision.
-"""
+"""`quorate status`: shows the state of tasks, or the health of the cluster."""
 
 from __future__ import annotations
 

@@ -4,8 +4,8 @@ Each record of the file is {"handler": "name", "args": [...] or {...}}, optional
 as "priority", "unique" or "delay_s". The handler may be omitted if NAME is given. The whole file is validated before
 anything is sent. `task_file.py` lists the fields and explains how an interrupted submit is resumed.
 
-A *key* is a task's integer ID. It is unrelated to the idempotency key, which is given as `--unique`. If that value
-already belongs to a task, the submit is a duplicate, and the cluster's answer has `was_bound` set.
+A task's key is unrelated to the idempotency key, which is given as `--unique`. If that value already belongs to a task,
+the submit is a duplicate, and the cluster's answer has `was_bound` set.
 """
 
 from __future__ import annotations

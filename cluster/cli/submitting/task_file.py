@@ -1,7 +1,7 @@
 """Submits a file of tasks so that an interrupted submit can be resumed without creating duplicates.
 
-A *key* is a task's integer ID. A client can reserve keys in advance, and the cluster treats two submits with the same
-key as one task. Resuming is therefore safe as long as each line of the file keeps its key.
+A client can reserve keys in advance, and the cluster treats two submits with the same key as one task. Resuming is
+therefore safe as long as each line of the file keeps its key.
 
 The keys are stored in a journal next to the file: `tasks.jsonl.quorate` for `tasks.jsonl`. The journal starts with the
 file's digest. The tasks are then sent in batches, each identified by the index of its first task:

@@ -1,8 +1,4 @@
-"""`quorate handlers`: lists, reloads, disables and renames handlers, and shows tasks whose handler is missing.
-
-A *handler* is a function that runs tasks. A *source* is a place from which a node loads handlers, such as Python
-modules, a plugin or a jar.
-"""
+"""`quorate handlers`: lists, reloads, disables and renames handlers, and shows tasks whose handler is missing."""
 
 from __future__ import annotations
 

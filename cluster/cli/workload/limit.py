@@ -1,7 +1,6 @@
 """`quorate limit`, `pause`, `resume` and `purge`: cluster-wide runtime controls, recorded with author and time.
 
-A *subject* is the text that names what a control applies to, such as `handler:send_mail`. A *lane* is one of four
-classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
+A *subject* is the text that names what a control applies to, such as `handler:send_mail`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The base class that the operator methods of `Client` share: default deadlines and pagination.
 
-Operator methods inspect and administer a cluster. Each call is written as *steps*: a generator that yields requests and
-pauses, receives the responses, and returns the call's result. The asyncio client runs the same steps.
+Operator methods inspect and administer a cluster. Each call is written as steps. The asyncio client runs the same
+steps.
 """
 
 from __future__ import annotations

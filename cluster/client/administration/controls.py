@@ -1,9 +1,5 @@
 """The methods of `Client` for handlers, unique values, limits and pauses.
 
-A *handler* is a function that runs tasks. A *source* is a place from which a node loads handlers, such as Python
-modules, a plugin or a jar. A *unique value* is the idempotency key given as `unique=`. A *lane* is one of four classes
-of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
-
 `self._conversation` builds each call as a generator that yields the requests to send and the times to sleep, and
 `self._run` executes it. `ask` returns the first answer from any node, and `ask_each` the answers of all nodes
 that respond.

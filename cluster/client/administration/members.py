@@ -1,13 +1,7 @@
 """The methods of `Client` for node status, cluster membership and upgrades.
 
-- A *lane* is one of four classes of tasks with similar cost: `cpu-short`, `cpu-long`, `io-short` and `io-long`.
-- A *kind* is an optional name for a subset of a handler's tasks that is measured separately.
-- A *label* is the lane that measurements have chosen for a handler and kind.
-- A *runner* is a worker process.
-- A node holds its running tasks under a numbered *session*, which ends if the node does not renew its lease.
-
-`self._conversation` describes each call as *steps*, a generator of requests and pauses, and `self._run` executes them.
-`ask` returns the first answer from any node, and `ask_each` the answers of all nodes that respond.
+`self._conversation` describes each call as steps, and `self._run` executes them. `ask` returns the first answer from
+any node, and `ask_each` the answers of all nodes that respond.
 """
 
 from __future__ import annotations

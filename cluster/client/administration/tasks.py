@@ -1,11 +1,7 @@
 """The methods of `Client` for inspecting queues and tasks, and for resolving dead tasks and tasks in doubt.
 
-A *key* is a task's integer ID. A *dead* task has failed permanently. A task is *in doubt* if a run was interrupted and
-the handler's *check*, a function that looks for the task's effect, cannot tell whether the effect happened. A node
-*claims* a task to get the right to run it.
-
-`self._conversation` describes each call as *steps*, a generator of requests and pauses, and `self._run` executes them.
-`self._pages` takes a function that requests a page, the first cursor, and a function that returns a page's next cursor.
+`self._conversation` describes each call as steps, and `self._run` executes them. `self._pages` takes a function that
+requests a page, the first cursor, and a function that returns a page's next cursor.
 """
 
 from __future__ import annotations

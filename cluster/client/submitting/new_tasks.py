@@ -1,7 +1,7 @@
 """Builds a `NewTask` from a handler, its arguments and task options.
 
-A `NewTask` is a task that is ready to be submitted, with its arguments encoded. The *handler* is the function that will
-run it. Nothing here submits or runs a task. The builders differ in the form of their input:
+A `NewTask` is a task that is ready to be submitted, with its arguments encoded. Nothing here submits or runs a task.
+The builders differ in the form of their input:
 
 - `new_task` takes the handler's arguments as one sequence or mapping, and `new_tasks` takes many of those.
 - `submitted_call` takes the arguments of `Client.submit`, whose keywords can mix handler arguments with task options.

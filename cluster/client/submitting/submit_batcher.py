@@ -6,8 +6,8 @@ sent immediately.
 
 The blocking batcher has no background thread. One of the callers, the *sender*, sends the batch for all of them. The
 newest waiting caller sends the next batch, because it has the most time left. Each caller returns at its own deadline.
-Its *answer* is a `Submitted`. If the task may have been stored, the answer has the task's *key* (its ID), with which a
-retry creates no duplicate.
+Its *answer* is a `Submitted`. If the task may have been stored, the answer has the task's key, with which a retry
+creates no duplicate.
 """
 
 from __future__ import annotations

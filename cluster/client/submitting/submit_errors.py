@@ -1,7 +1,7 @@
 """Turns the answers of failed submits into exceptions.
 
 A node answers each submitted task with a `Submitted`. If the task may have been stored despite an error, the answer has
-its *key* (its ID). Submitting again with that key cannot create a duplicate.
+its key. Submitting again with that key cannot create a duplicate.
 """
 
 from __future__ import annotations

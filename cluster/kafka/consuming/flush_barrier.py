@@ -1,8 +1,8 @@
 """Delays Kafka offset commits until the completion of their tasks is recorded on disk.
 
-A finished task is *marked* in the *ledger*, the state that Raft replicates. With `--sync interval`, a mark is
-acknowledged before it is on disk. If the task's offset were committed immediately and all nodes then lost power, the
-mark would be lost, and Kafka would not deliver the task again either.
+A finished task is marked in the ledger. With `--sync interval`, a mark is acknowledged before it is on disk. If the
+task's offset were committed immediately and all nodes then lost power, the mark would be lost, and Kafka would not
+deliver the task again either.
 
 An offset is therefore committed only after a *flush* that started after its task had finished. A flush is a ledger call
 that returns when all entries up to its own are on the disks of a quorum.

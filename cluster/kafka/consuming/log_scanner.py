@@ -5,10 +5,9 @@ this node to read partition 3 of the task topic, and of each legacy topic in whi
 *opens* each such partition, which means finding where to start, and then sends its records to the dispatcher's `inbox`.
 In the code, `log` is an open partition (an `OwnedLog`).
 
-The dispatcher reports back with `save`. It passes an offset to commit, and sometimes a *checkpoint*: a list of the
-unfinished offsets, written to the partition so that its next owner need not scan it all. Both are saved only after the
-Raft-replicated record of finished tasks (the ledger) has been flushed to disk. Otherwise a power failure could leave a
-task neither recorded as finished nor delivered again.
+The dispatcher reports back with `save`. It passes an offset to commit, and sometimes a checkpoint, so that the
+partition's next owner need not scan it all. Both are saved only after the ledger has been flushed to disk. Otherwise a
+power failure could leave a task neither recorded as finished nor delivered again.
 
 `LogScanner` runs three threads with one consumer each, so that none waits for another's requests:
 

@@ -2,8 +2,8 @@
 
 Reading normally starts at the committed offset. Three things can change that:
 
-- The previous owner may have left a *checkpoint*: records in the partition that list the unfinished offsets below some
-  position. Reading then starts at that position. The commit's metadata holds a *pointer* to the checkpoint.
+- The previous owner may have left a checkpoint, which covers the offsets below some position. Reading then starts at
+  that position. The commit's metadata holds a *pointer* to the checkpoint.
 - Kafka may have truncated the log in a leader change, and stored new records below the committed offset. Reading must
   then start at the first of them. A commit carries the highest leader epoch that its writer had read, and the new
   leader has a higher one, so the new records are those whose epoch is higher than the commit's.

@@ -6,8 +6,8 @@ This reading, the *scan*, works together with the *keeper* thread in `log_scanne
 2. The scan assigns the partition to its consumer, and passes the records on.
 3. If Kafka turns out to have truncated the partition, the scan closes it, and the keeper opens it again.
 
-The keeper also writes *checkpoints*: lists of a partition's unfinished offsets, stored as records in the partition
-itself. Its commits may refer to a checkpoint only after the scan has read that checkpoint back.
+The keeper also writes checkpoints into the partition. Its commits may refer to a checkpoint only after the scan has
+read that checkpoint back.
 
 While the inbox is full, the consumer is not polled, so the client library stops at its read-ahead limit. Each fetch
 takes a bounded share of every partition, so a large backlog does not starve the other partitions.

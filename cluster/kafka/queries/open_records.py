@@ -6,9 +6,8 @@ A task can move between topics, or be copied to the end of its partition, while 
 record is always stored before the committed offset passes the old one. Reading all committed offsets first, and all end
 offsets afterward, therefore guarantees that at least one of the task's records lies in the ranges that are read.
 
-A *span* is a range of offsets in one partition. A *checkpoint* is a record in which a partition's owner lists the
-offsets that are still unfinished; the metadata of the committed offset points to it. *Legacy topics* are the task
-topics of versions 0.1 and 0.2, and *delay tiers* are the topics in which delayed tasks wait.
+A *span* is a range of offsets in one partition. The metadata of the committed offset points to the partition's
+checkpoint.
 """
 
 from __future__ import annotations

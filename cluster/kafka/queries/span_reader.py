@@ -1,7 +1,7 @@
 """Reads given offset ranges of partitions once, without joining a consumer group.
 
 A `Span` is the range of offsets `[first, stop)`. A task's Kafka key is its integer ID, in 8 bytes. Partitions of tasks
-also contain *checkpoints*, which are records that list the unfinished offsets and are not tasks.
+also contain checkpoints, which are not tasks.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored.
-
-The ledger is the state that Raft replicates. It records which tasks were executed, by their integer keys.
-"""
+"""Counts the unfinished tasks in Kafka by handler, to show what will run after a ledger is restored."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 `ensure_topics` creates the missing topics, and `repair_topics` corrects the settings of existing ones. Both take the
 wanted settings from `topic_rules.py`. Topics of tasks never expire, so `RecordDeleter` removes their finished records.
 
-The number of partitions of the task topic depends on the number of *voters*, the nodes that vote in Raft.
+The number of partitions of the task topic depends on the number of voters.
 """
 
 from __future__ import annotations

@@ -5,9 +5,6 @@ submit whose tasks hash to three partitions would therefore take three round tri
 consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner;
 idle nodes borrow from it. They are as large in the results topic, whose index stores consecutive keys compactly. The
 other topics keep the groups that earlier versions expect.
-
-A key is the integer that identifies a task. A partition's owner is the node that reads it, and idle nodes borrow tasks
-from owners.
 """
 
 from __future__ import annotations
@@ -28,7 +25,7 @@ def key_group_size(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
     if topic.endswith((".tasks", ".results")):
         return TASK_KEY_GROUP_SIZE
-    # Earlier versions have a topic per lane (class of tasks), and spread the tasks of long lanes one by one.
+    # Earlier versions have a topic per lane, and spread the tasks of long lanes one by one.
     return 1 if any(lane in topic for lane in _LONG_LANES) else KEY_GROUP_SIZE
 
 

@@ -1,7 +1,6 @@
 """The node's API methods for node status, cluster membership and upgrades.
 
-Each method delegates to a component of the node. `ledger` gives access to the Raft group and to the
-*ledger*, the state that Raft replicates to every node.
+Each method delegates to a component of the node.
 """
 
 from __future__ import annotations
@@ -36,13 +35,11 @@ class ClusterApi:
     def lanes(self, *, with_reasons: bool) -> LanesView:
         """Report the load on this node's lanes and the cluster's backlog.
 
-        A lane is a class of tasks with similar cost, such as `cpu-short`.
-
         Args:
             with_reasons: Whether to include why each handler is assigned to its lane.
 
         Returns:
-            The lanes, runners (worker processes), backlog and longest-running tasks.
+            The lanes, runners, backlog and longest-running tasks.
         """
         return self._components.views.lanes(with_reasons=with_reasons)
 
@@ -58,7 +55,7 @@ class ClusterApi:
         return self._components.runs.view(after_ms)
 
     def labels(self) -> list[LabelView]:
-        """Return the labels, which are the lanes learned for the handlers, from this node's copy of the ledger."""
+        """Return the labels from this node's copy of the ledger."""
         return self._components.views.labels()
 
     def members(self) -> list[MemberView]:
@@ -103,8 +100,6 @@ class ClusterApi:
 
     def session_ended(self, node: str, session: int, *, timeout_s: float) -> None:
         """Close the session of a node that has died, so that its claims can be taken over immediately.
-
-        A claim is a node's right to run a task, and a session is the period in which the node may hold claims.
 
         Call this only after the node's process and all of its workers have exited. Safe to repeat.
 

@@ -1,7 +1,4 @@
-"""The components of a node that implement its API. `node/parts.py` constructs them.
-
-The *ledger* is the state that Raft replicates.
-"""
+"""The components of a node that implement its API. `node/parts.py` constructs them."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """The node's API methods for handlers, limits, pauses and unique values.
 
-Each method delegates to a component of the node. A handler is a function that runs tasks, and a source is a place from
-which handlers are loaded, such as a set of modules or a plugin. A handler is *missing* if it has tasks but no node has
-loaded it. A unique value is an idempotency key. The ledger is the state that Raft replicates to every node.
+Each method delegates to a component of the node. A handler is *missing* if it has tasks but no node has loaded it.
 """
 
 from __future__ import annotations
@@ -83,7 +81,7 @@ class ControlApi:
         """Release a unique value, so that the next submit with it creates a new task. Safe to repeat.
 
         Args:
-            value: The unique value (idempotency key).
+            value: The unique value.
             who: Name of the operator, for the audit trail.
             timeout_s: Deadline in seconds.
 

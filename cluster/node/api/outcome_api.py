@@ -1,9 +1,4 @@
-"""The node's API methods for the dead-letter queue, tasks in doubt and the run history.
-
-Each method delegates to a component of the node. A key is the integer that identifies a task. A task is *in doubt* when
-it is unknown whether an attempt took effect, so that an operator must decide. The ledger is the state that Raft
-replicates to every node. A session is the period in which a node may claim tasks there.
-"""
+"""The node's API methods for the dead-letter queue, tasks in doubt and the run history."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ No single node knows all unfinished tasks, so each state is listed in its own wa
 - Running: every node reports its running tasks, and this node merges the lists.
 - Delayed and retrying: this node searches the Kafka topics in which such tasks wait.
 
-A page is flagged as incomplete if a node did not reply in time. A task's *key* is its integer ID.
+A page is flagged as incomplete if a node did not reply in time.
 """
 
 from __future__ import annotations
@@ -107,6 +107,6 @@ class QueueApi:
         collector = FirstTasks(query)  # keeps only the first page of tasks after the query's cursor
         for reply in replies_by_node.values():
             collector.add(reply.tasks, reply.stop)  # `stop` is where the node cut its list short, if it did
-        # A node counts as live while it has an open session in the state that Raft replicates.
+        # A node counts as live while it has an open session in the ledger.
         live_nodes = {session.node for session in components.ledger.sessions() if session.open}
         return collector.page(is_complete=live_nodes <= replies_by_node.keys())

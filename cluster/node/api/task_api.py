@@ -1,7 +1,6 @@
 """The node's API methods for submitting, querying and cancelling tasks.
 
-Each method delegates to a component of the node. A key is the integer that identifies a task. The ledger, which is the
-state that Raft replicates, issues the keys and records which tasks have finished.
+Each method delegates to a component of the node.
 """
 
 from __future__ import annotations

@@ -2,10 +2,10 @@
 
 The task may be running on any node, so the node that handles the request (`node/cancels/cancels.py`) takes four steps:
 
-1. It records the request in the *ledger*, the state that Raft replicates.
+1. It records the request in the ledger.
 2. It waits for every node to acknowledge the request and to report whether it had started the task. A node that does
    not acknowledge in time is *silent*.
-3. If no node is silent and `can_mark_cancelled` allows it, it *marks* the task: it records the outcome "cancelled".
+3. If no node is silent and `can_mark_cancelled` allows it, it marks the task with the outcome "cancelled".
 4. It calls `decide_answer`, which returns the first answer that applies:
 
     the task is marked as cancelled      -> cancelled, or unsure while a node is silent
@@ -15,8 +15,6 @@ The task may be running on any node, so the node that handles the request (`node
     a live node has the task             -> running: that node will stop the task and record its outcome
     a node is silent                     -> unsure: that node may be running the task
     the node that ran it is gone         -> unsure: the node that takes the task over cancels it
-
-The ledger identifies a node by its *session*, a number that is open until the node stops or its lease expires.
 """
 
 from __future__ import annotations

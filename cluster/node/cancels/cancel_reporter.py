@@ -1,13 +1,13 @@
 """Withdraws cancelled tasks from the executor, and reports to the ledger when that is done.
 
-A cancellation starts as a numbered change to a table in the *ledger*, the state that Raft replicates. The change lists
-the *keys* (task IDs) to cancel as *unwanted*. Every node stops those tasks and then sends a *report*, which
-acknowledges the change and names the tasks that had already started. A node reports under its *session*, the number
-that identifies it in the ledger. Once all sessions have reported, the tasks can no longer start anywhere.
+A cancellation starts as a numbered change to a table in the ledger. The change lists the keys to cancel as *unwanted*.
+Every node stops those tasks and then sends a *report*, which acknowledges the change and names the tasks that had
+already started. A node reports under its session. Once all sessions have reported, the tasks can no longer start
+anywhere.
 
-The reporter runs on the *flow thread*, which owns the node's queues and passes their tasks to the *executor* to be run.
-Each pass through that thread's loop is a *turn*. The thread calls `refresh` at the start of a turn, and `turn` after it
-has passed all of that turn's tasks to the executor. No task can therefore start after its cancellation was reported.
+The reporter runs on the flow thread. Each pass through that thread's loop is a *turn*. The thread calls `refresh` at
+the start of a turn, and `turn` after it has passed all of that turn's tasks to the executor. No task can therefore
+start after its cancellation was reported.
 """
 
 from __future__ import annotations

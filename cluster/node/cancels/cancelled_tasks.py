@@ -1,13 +1,13 @@
 """Stops a node's tasks that are being cancelled, and decides when the node may acknowledge a cancellation.
 
 A task that has just succeeded on some node must not be recorded as cancelled. A cancellation is therefore first
-announced, as a numbered *change* to a table in the *ledger*, the state that Raft replicates. The tasks are recorded as
-cancelled only after every node has acknowledged that change.
+announced, as a numbered *change* to a table in the ledger. The tasks are recorded as cancelled only after every node
+has acknowledged that change.
 
 A node has to act only on the tasks that it has *in flight*: those that it has received and whose outcome is not in the
 ledger yet. For example, if change 7 cancels such a task:
 
-1. `update` returns the task's key (its ID), and the caller tells the executor to dequeue or interrupt the task.
+1. `update` returns the task's key, and the caller tells the executor to dequeue or interrupt the task.
 2. The node waits until the task is no longer in flight, but at most `STOP_WAIT_S`.
 3. `report` acknowledges change 7, and says whether the task had already started. A task that did not stop in time
    counts as started.

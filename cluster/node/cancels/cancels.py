@@ -3,9 +3,7 @@
 `cancels_table.py` explains this order, and `cancel_answer.py` determines the result. If this node fails
 partway, the tasks still never start, and repeating the call on any node completes the cancellation.
 
-`KeyService` is this node's access to the ledger, the state that Raft replicates. A *mark* there records a task's final
-outcome, and a *claim* gives one node the right to run it. Each live node has an open *session*, under which it
-acknowledges. A session that has not acknowledged is *silent*.
+Each live node has an open session, under which it acknowledges. A session that has not acknowledged is *silent*.
 """
 
 from __future__ import annotations

@@ -1,9 +1,5 @@
 """The replicated table of pending cancellations, and of the sessions that have acknowledged them.
 
-The table is part of the *ledger*, the state that Raft replicates. The ledger knows a task by its *key*, an integer ID,
-and a node by its *session*, which is open while the node renews its lease. A key is *executed* once the ledger has
-recorded that its task finished, with any outcome.
-
 A node starts the first run of an at-least-once task without telling the ledger. If the ledger simply recorded a task as
 cancelled, the task might in fact be running. Cancellation therefore takes three steps:
 

@@ -1,15 +1,15 @@
 """Lists the dead-letter queue page by page, and retries or discards its tasks in bulk.
 
 The dead-letter queue is a Kafka topic. A dead task is *settled* by appending a record to that topic, which says that
-the task was retried or discarded. Each task is identified by its *key*, an integer ID. A record is also identified by
-its partition and offset, which the API calls its `place`.
+the task was retried or discarded. A record is identified by its task's key, and also by its partition and offset, which
+the API calls its `place`.
 
 A retry is a new task with its own key. No task may be retried twice, even if the command is interrupted and run again
 on another node. A retry therefore takes three steps (`docs/decisions/0012-dead-tasks-are-settled.md`):
 
-1. Bind a new key to the dead key in the *ledger*, the state that Raft replicates (`KeyService`). The first binding
-   wins, so a repeated command gets the same new key.
-2. Store the new task in Kafka. Its *envelope* (the decoded record) names the dead key in `retry_of`.
+1. Bind a new key to the dead key in the ledger (`KeyService`). The first binding wins, so a repeated command gets the
+   same new key.
+2. Store the new task in Kafka. Its envelope names the dead key in `retry_of`.
 3. Settle the dead task.
 """
 

@@ -4,13 +4,12 @@ The caller passes the topic's records to `DeadSearch.scan` in order. They are of
 that failed permanently, or a Kafka record that could not be decoded as a task. A *settlement* says that an operator has
 retried or discarded an earlier dead record.
 
-A task is identified by its integer ID, its *key*, and is returned at most once. An undecodable record has no key, so it
-is identified by its *place* in the topic, the string "PARTITION:OFFSET". Settled records are skipped, unless the query
-names their key or place.
+A task is identified by its key, and is returned at most once. An undecodable record has no key, so it is identified by
+its *place* in the topic, the string "PARTITION:OFFSET". Settled records are skipped, unless the query names their key
+or place.
 
 A dead record alone does not prove that its task is dead: the node may have died right after writing it, and the task
-may have succeeded later. So a task is returned only if the *ledger*, the state that Raft replicates, has its outcome as
-dead or abandoned.
+may have succeeded later. So a task is returned only if the ledger has its outcome as dead or abandoned.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ DEFAULT_PRIORITY = "normal"
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
 # The text shown for a settled record until the scan reaches its settlement, which has the details.
 SETTLED_PLACEHOLDER = "settled"
-# The options that failed attempts have added to a task's envelope, the content of its Kafka record.
+# The options that failed attempts have added to a task's envelope.
 ATTEMPT_OPTIONS = (
     HISTORY,
     "traceback",

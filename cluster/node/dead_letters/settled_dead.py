@@ -2,8 +2,7 @@
 
 Keys are kept in bitmaps, so a million settled tasks cost little memory. Only the topic records how each was settled.
 
-A *key* is a task's integer ID. A record that is not a valid task has none, and is identified by its *place*,
-"PARTITION:OFFSET".
+A record that is not a valid task has no key, and is identified by its *place*, "PARTITION:OFFSET".
 """
 
 from __future__ import annotations

@@ -122,7 +122,7 @@ class DelayFlow:
     """The state of the tier partitions that this node owns.
 
     A node owns the same partition number in every tier, for example partition 3 of each. A `TierPartition` identifies
-    one partition during one *assignment*, a period of reading it.
+    one partition during one assignment.
 
     Args:
         routes: The destinations of the records.

@@ -1,9 +1,8 @@
 """The records that `DelayFlow` (`delay_flow.py`) handles, and the instructions that it returns to its caller.
 
-A delayed task waits in *delay tiers*: Kafka topics in which every record waits equally long. `DelayFlow` decides when a
-record moves on or runs, but does no I/O. Its caller carries out these instructions and reports back through the
-`DelayFlow` methods that they name. An offset is *completed*, and may be committed, once its record has been moved or
-its task has run.
+`DelayFlow` decides when a record moves on or runs, but does no I/O. Its caller carries out these instructions and
+reports back through the `DelayFlow` methods that they name. An offset is *completed*, and may be committed, once its
+record has been moved or its task has run.
 """
 
 from __future__ import annotations

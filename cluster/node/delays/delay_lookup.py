@@ -1,7 +1,7 @@
-"""Finds the due time of a delayed task by its key (its integer ID), for status queries.
+"""Finds the due time of a delayed task by its key, for status queries.
 
-Delayed tasks wait in Kafka topics called *tiers*. Kafka cannot look a record up by key, so a lookup scans those topics.
-If there are too many records to read in time, the answer is marked as incomplete, and the next lookup continues.
+Kafka cannot look a record up by key, so a lookup scans the delay tiers. If there are too many records to read in time,
+the answer is marked as incomplete, and the next lookup continues.
 
 Two things make later lookups cheaper. A cache has the due times that were found. An index remembers which offset ranges
 (*spans*) contain which keys, so a scan reads only the spans with its keys and the records that are new. Both are
@@ -9,8 +9,8 @@ dropped a minute after the last lookup. While many tasks are delayed, `DelayInde
 
 A scan skips records that have been *replaced*. When an operator runs a delayed task early, a copy that is due now is
 stored, but Kafka cannot delete the old record. Instead, the old record's *replacement ID*, a string derived from its
-content, is confirmed in the ledger (the state that Raft replicates), where every node can see it. A record of a
-debounced task is also replaced by that of a later submit.
+content, is confirmed in the ledger, where every node can see it. A record of a debounced task is also replaced by that
+of a later submit.
 """
 
 from __future__ import annotations

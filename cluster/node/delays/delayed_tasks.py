@@ -1,14 +1,14 @@
 """Lists delayed tasks and pending retries, by reading them from Kafka on each request.
 
-These tasks wait in *delay tiers*, Kafka topics in which every record waits equally long. The tiers with the shortest
-delays are read first, so the earliest tasks are found even if there are too many records to read them all.
+The delay tiers with the shortest delays are read first, so the earliest tasks are found even if there are too many
+records to read them all.
 
 A record stays in its tier even when it is obsolete, so two types of record are left out:
 
 - Records of tasks that are already executed.
 - Records that have been replaced, because an operator ran the task early or a debounced task was submitted again.
 
-Both facts are looked up in the *ledger*, the state that Raft replicates, through this node's `KeyService`.
+Both facts are looked up in the ledger through this node's `KeyService`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The thread that reads this node's partitions of the delay tiers, and passes tasks on when they are due.
 
-A *delay tier* is a Kafka topic in which every record waits equally long. The thread sleeps in the consumer's `poll`
-until a record arrives or a wait ends by this node's wall clock. `DelayFlow` decides what then happens to the record,
-and this thread carries that out. Usually the record moves to a shorter tier or to the task topic.
+The thread sleeps in the consumer's `poll` until a record arrives or a wait ends by this node's wall clock. `DelayFlow`
+decides what then happens to the record, and this thread carries that out. Usually the record moves to a shorter tier or
+to the task topic.
 
 To save that round trip through Kafka, a short task that is due is instead *offered* to the *sink*, the thread that
 starts this node's tasks. The tier's offset cannot be committed past the task until the offer ends in one of three ways:
@@ -102,10 +102,10 @@ class Delayer:
         kafka: How to reach the brokers.
         prefix: The cluster's topic prefix.
         producer: A producer with `acks=all`.
-        ledger: The state that Raft replicates, with the tasks' claims and outcomes. Only the local replica is read.
+        ledger: The ledger, with the tasks' claims and outcomes. Only the local replica is read.
         sink: Receives short tasks that are due.
         name: The Kafka client ID.
-        lane_for: Returns a task's lane (cost class, such as "cpu-short"), given its `handler` and `kind` fields.
+        lane_for: Returns a task's lane, given its `handler` and `kind` fields.
         flushes: Delays a commit until the ledger has the outcomes of the committed tasks on disk.
         failed: Called if the thread dies.
         wall_s: The clock by which tasks are due.
@@ -162,8 +162,7 @@ class Delayer:
         self._handover_deadlines: dict[int, float] = {}  # the deadline of each handover, by partition number
         self._released: set[tuple[int, int]] = set()  # partition number and epoch of each finished handover
         self._interrupted: set[tuple[int, int]] = set()  # the same for the grants that had to start over
-        # The current *assignment* of each owned partition: a numbered period of ownership. Offsets from an earlier
-        # period are not committed.
+        # The current assignment of each owned partition. Offsets from an earlier assignment are not committed.
         self._partitions: dict[PartitionId, TierPartition] = {}
         self._assignment_count = 0
         self._pending_commit: _PendingCommit | None = None

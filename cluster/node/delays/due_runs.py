@@ -1,15 +1,15 @@
 """Tracks delayed tasks that are running on this node while their records are still in a delay topic.
 
-Delayed tasks wait in Kafka topics called *tiers*. When a short task becomes due, it runs directly from its tier. Its
-record is *open* until the run ends, and the partition's offset cannot be committed past an open record. One slow task
-would thus hold up the commits for all handlers in that partition.
+When a short task becomes due, it runs directly from its delay tier. Its record is *open* until the run ends, and the
+partition's offset cannot be committed past an open record. One slow task would thus hold up the commits for all
+handlers in that partition.
 
 The node therefore waits at most ten seconds for a run, and stops sooner if the partition is handed over to another
 node. It then *gives up* waiting: the caller reserves the running task through Raft, so that no other node starts it,
 and moves its record to the task topic.
 
-The ten seconds are counted per *batch*: the tasks of one partition and one queue (the same handler, priority and
-tenant) that started within `SHARED_S` of the first of them.
+The ten seconds are counted per *batch*: the tasks of one partition and one queue that started within `SHARED_S` of the
+first of them.
 """
 
 from __future__ import annotations

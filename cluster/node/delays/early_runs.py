@@ -2,7 +2,7 @@
 
 A delayed task waits as a record in a Kafka topic, where it cannot be changed or removed. So the record is replaced:
 
-1. An idempotency key that names the old record is entered in the *ledger*, the state that Raft replicates.
+1. An idempotency key that names the old record is entered in the ledger.
 2. A copy of the record, due now, is written to Kafka.
 3. Once all in-sync Kafka replicas have the copy, the idempotency key is confirmed in the ledger. From then on, every
    node ignores the old record.

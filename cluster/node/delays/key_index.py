@@ -1,9 +1,8 @@
-"""Finds the Kafka offsets of delayed tasks by *key* (task ID), for queries about those tasks.
+"""Finds the Kafka offsets of delayed tasks by key, for queries about those tasks.
 
-Delayed tasks wait in Kafka topics, the *delay tiers*. A node scans each partition once (`delay_lookup.py`), and
-divides it into *chunks* of consecutive offsets. Only a bitmap of each chunk's keys is kept, at about two bytes per key.
-A later lookup rereads the chunk that contains the key. Chunks whose records have all left the tier are dropped at the
-next scan.
+A node scans each partition of the delay tiers once (`delay_lookup.py`), and divides it into *chunks* of consecutive
+offsets. Only a bitmap of each chunk's keys is kept, at about two bytes per key. A later lookup rereads the chunk that
+contains the key. Chunks whose records have all left the tier are dropped at the next scan.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """The Kafka consumer that reads delayed tasks.
 
-Delayed tasks wait in *delay tiers*: Kafka topics in which every record waits equally long. The `Delayer` thread reads
-them through this consumer, and passes the tasks on when they are due.
+The `Delayer` thread reads the delay tiers through this consumer, and passes the tasks on when they are due.
 
 Quorate assigns the partitions itself, so the consumer commits offsets to a consumer group without joining it. This has
 two consequences:

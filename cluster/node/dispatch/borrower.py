@@ -1,7 +1,6 @@
 """Borrows tasks from the nodes that own them, when this node has free workers. `lender.py` is the other side.
 
-A node *owns* the tasks in its Kafka partitions. A *queue* is the tasks with the same handler, priority, tenant and
-similar properties. The nodes exchange these messages, any of which may be lost:
+The nodes exchange these messages, any of which may be lost:
 
     Offers   owner -> borrower   how many tasks of each queue are waiting
     Ask      borrower -> owner   a numbered request for some tasks of one queue

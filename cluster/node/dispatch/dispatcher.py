@@ -1,8 +1,5 @@
 """Chooses the queue from which the next tasks are taken whenever the executor has free capacity.
 
-The *executor* runs this node's tasks, one in each of its worker slots. Tasks wait in many queues. The tasks of a queue
-have the same handler, priority, tenant and kind (an optional category, named by the submitter).
-
 To keep one busy handler or tenant from filling all slots, the dispatcher counts the *worker time* that each has used.
 Taking 10 tasks that are expected to run for 2 ms each charges 20 ms to their handler and 20 ms to their tenant.
 

@@ -1,16 +1,13 @@
 """Sets aside Kafka records whose tasks cannot be dispatched yet, and detects when that changes.
 
-Before a node runs a task, it may *claim* the task's *key* (its integer ID) in the *ledger*, the state that Raft
-replicates. The claim belongs to the node's *session*, which stays open while the node renews its lease.
-
 A record is *held*, outside its queue, for one of three reasons:
 
 - The open session of another node has claimed its key.
-- Its key is *in doubt*: an operator must decide whether the task took effect.
+- Its key is in doubt.
 - Its task is already in flight on this node, or this node has lent it to another node with free workers.
 
-The record is held until the reason goes away, or until the ledger records the key as *executed* (finished, with any
-outcome). Held keys are polled in the local replica of the ledger, which costs no network traffic.
+The record is held until the reason goes away, or until the ledger records the key as executed. Held keys are polled in
+the local replica of the ledger, which costs no network traffic.
 """
 
 from __future__ import annotations
@@ -90,7 +87,7 @@ class HeldRecords:
                 by_key.pop(key, None)
 
     def close(self, assignment: int) -> None:
-        """Forget the records of an assignment (one period of owning a partition) that has ended."""
+        """Forget the records of an assignment that has ended."""
         self.discard([*self._polled, *self._in_doubt], lambda entry: entry[0].assignment == assignment)
 
     def poll(self, is_busy: Callable[[int], bool], now: float) -> tuple[list[Entry], list[Entry]]:

@@ -1,9 +1,9 @@
 """The index of all unfinished tasks in the partitions that a node owns, and the cache of their bodies.
 
 A node scans each of its Kafka partitions in offset order, but runs the tasks in a different order. The index therefore
-sorts the scanned tasks into *queues*: tasks with the same handler, priority, tenant and other fields of `QueueId`. The
-part of a queue that lies in one partition is a `Subqueue`. A task waits there until the dispatcher takes it, and stays
-in the index until the dispatcher completes it. The dispatcher may instead give the task back, to wait again.
+sorts the scanned tasks into queues, by `QueueId`. The part of a queue that lies in one partition is a `Subqueue`. A
+task waits there until the dispatcher takes it, and stays in the index until the dispatcher completes it. The dispatcher
+may instead give the task back, to wait again.
 
 A backlog can be much larger than memory. The index keeps the offsets of all unfinished tasks, but caches only some of
 their *bodies* (record keys and values). In a subqueue, the bitmap `open` has the offsets of the unfinished tasks, and
@@ -12,7 +12,7 @@ their *bodies* (record keys and values). In a subqueue, the bitmap `open` has th
 Bodies are cached as they are scanned. When the cache is full, the subqueues with the most bodies drop their last ones,
 so a short queue never waits for Kafka. Dropped bodies are read again shortly before the dispatcher needs them.
 
-Partitions are identified by *assignment*: a number for one period in which this node owns the partition.
+Partitions are identified by their assignment number.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Index:
         partitions: The partitions by assignment number.
         queues: The subqueues, as `queues[handler, priority][queue][assignment]`, without the overflows.
         overflows: The subqueues whose tasks are not sorted by tenant yet (`overflow.py`).
-        waiting: The number of waiting tasks by handler and kind (a named subset of the handler's tasks).
+        waiting: The number of waiting tasks by handler and kind.
         woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies.
         cache_bytes: The size limit of the body cache.
@@ -103,7 +103,7 @@ class Index:
     def open(self, opened: Opened, now: float) -> None:
         """Add a newly owned partition, and load its checkpoint if it has one.
 
-        A checkpoint is an earlier owner's list of unfinished offsets, which saves scanning those records again.
+        A checkpoint saves scanning the records that it covers again.
         """
         partition = self.partitions[opened.partition.assignment] = Partition(opened, now)
         if opened.checkpoint is None:
@@ -172,8 +172,7 @@ class Index:
     def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached.
 
-        A task that may have started on another node must be *claimed* before it runs: the caller must obtain the sole
-        right to run it from the Raft group. The result reports two such cases:
+        A task that may have started on another node must be claimed before it runs. The result reports two such cases:
 
         - `must_claim`: One of these tasks was given back, and another node may have started it before that.
         - `suspect_below`: The partition's previous owner died, and may have been running the tasks below this offset.

@@ -2,10 +2,6 @@
 
 `TaskQueues` does no I/O itself. It returns *instructions*, such as `Deliver` or `Send`, and the thread carries them
 out. It reads the node's state through the three protocols at the end of this module.
-
-A task is a Kafka record, identified by an integer *key*. The *ledger*, the state that Raft replicates, records for each
-key whether a node has *claimed* the sole right to run the task, and whether the task is *marked* as executed, with any
-outcome.
 """
 
 from __future__ import annotations
@@ -88,8 +84,6 @@ class RequestPermits(NamedTuple):
 class TierResult(NamedTuple):
     """Tell the consumer of a delay topic what happened to the tasks that it passed to `TaskQueues.offer_due`.
 
-    A delay topic, or *tier*, holds delayed tasks until they are due.
-
     Attributes:
         origin: Where the records came from.
         offsets: Their offsets in the delay topic.
@@ -121,7 +115,7 @@ class Ledger(Protocol):
 
     @property
     def session(self) -> int | None:
-        """The ID of this node's *session*, the lease to which its claims belong, or None if it has none."""
+        """The ID of this node's session, or None if it has none."""
 
     def executed(self, keys: Sequence[int]) -> list[bool]: ...
 
@@ -134,10 +128,7 @@ class Ledger(Protocol):
 
 
 class Slots(Protocol):
-    """The executor's free worker slots. `quorate.executor.Capacity` provides them.
-
-    `kind` names a subset of a handler's tasks that is measured separately.
-    """
+    """The executor's free worker slots. `quorate.executor.Capacity` provides them."""
 
     def room(self, handler: str, kind: str) -> int:
         """Return how many more tasks could start now."""
@@ -165,10 +156,7 @@ class Slots(Protocol):
 
 
 class NodeState(Protocol):
-    """The current state of the node that dispatches.
-
-    A *queue* is the tasks with the same handler, kind, priority and tenant.
-    """
+    """The current state of the node that dispatches."""
 
     @property
     def rules(self) -> OperatorRules: ...
@@ -213,7 +201,7 @@ class NodeState(Protocol):
         """Return whether this node has the queue's handler, in a version that should take its tasks."""
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
-        """Look up whether the queue's handler was renamed. Return the `Rename` and the new lane (cost class), or None.
+        """Look up whether the queue's handler was renamed. Return the `Rename` and the new lane, or None.
 
         A rename applies only once no node has a handler with the old name.
         """

@@ -1,15 +1,14 @@
 """Lends this node's waiting tasks to nodes with free workers. `borrower.py` is the other side.
 
-A node lists the unfinished tasks of its Kafka partitions in memory, in its *index*, sorted into *queues* by handler,
-priority, tenant and so on. Lending takes these messages, any of which may be lost:
+Lending takes these messages, any of which may be lost:
 
 1. This node sends `Offers`, which say which queues have waiting tasks.
 2. A borrower sends an `Ask`, and this node answers with a `Loan`, a batch of tasks.
 3. The borrower reports with `Holding` (still working) and `Settle` (finished, or returned unfinished).
 
-If a borrower falls silent, this node takes the loan back. That is safe because of the *ledger*, the state that Raft
-replicates. Before any node runs a task that was lent, it must claim the task's key (its ID) there, and only one node
-gets the claim. Afterward, that node marks the key as executed.
+If a borrower falls silent, this node takes the loan back. That is safe: before any node runs a task that was lent, it
+must claim the task's key in the ledger, and only one node gets the claim. Afterward, that node marks the key as
+executed.
 """
 
 from __future__ import annotations
@@ -112,7 +111,7 @@ class Lender:
             return []
         if now < self._next_offer_s:
             # It is too early to examine the queues, so only note whether another call is needed. For that, the index's
-            # totals by handler and kind (a named subset of the handler's tasks) are enough.
+            # totals by handler and kind are enough.
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
@@ -193,7 +192,7 @@ class Lender:
                 del self._loans[loan_id]
 
     def keys_from(self, assignment: int) -> list[int]:
-        """Return the lent keys that came from one assignment, which is one period of owning a partition."""
+        """Return the lent keys that came from one assignment."""
         loans = (open_loan for open_loan in self._loans.values() if open_loan.origin.assignment == assignment)
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 

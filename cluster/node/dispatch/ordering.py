@@ -1,9 +1,8 @@
 """Keeps tasks that must run one at a time from being dispatched before their turn.
 
 Tasks that are submitted with the same `order_key` must run in sequence, but the node's in-memory queues (`Index`) know
-nothing of whose turn it is. The sequence is stored in the *ledger*, the state that Raft replicates, as a list of task
-IDs called an *order*. Only the *head* of an order, its first unfinished task, may start. In the code, `key` is always a
-task ID, never an `order_key`.
+nothing of whose turn it is. The sequence is stored in the ledger as a list of task IDs called an *order*. Only the
+*head* of an order, its first unfinished task, may start. In the code, `key` is always a task ID, never an `order_key`.
 
 Suppose that an order is [7, 8, 9]:
 
@@ -142,7 +141,7 @@ class Ordering:
         return removed
 
     def close(self, assignment: int) -> None:
-        """Forget the records of an assignment (one period of owning a partition) that has ended."""
+        """Forget the records of an assignment that has ended."""
         for origin in [origin for origin in self._records if origin.assignment == assignment]:
             self.remove(origin, list(self._records[origin]))
 

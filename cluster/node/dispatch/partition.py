@@ -2,7 +2,7 @@
 
 The node *scans* the partition from the committed offset to its end. Tasks finish in any order, so only the oldest
 unfinished offset can be committed. If one task waits for long, the next owner would have to scan everything after it
-again. To avoid that, the node regularly writes a *checkpoint*, a list of the unfinished offsets, into the partition.
+again. To avoid that, the node regularly writes a checkpoint into the partition.
 
 An unfinished record also keeps Kafka from deleting the finished records after it. If those take up too much space,
 `sweep.py` copies the unfinished tasks to the end of the partition, so that the committed offset can advance.
@@ -44,7 +44,7 @@ class Partition:
         changes: How often `open` has been updated. A new checkpoint is written only if this number has grown.
         copied_ms: Maps the Kafka key of a copied task to the time at which its original record was stored. `sweep.py`
             adds the entry, and `first_stored_ms` removes it when the scan reaches the copy.
-        subqueues: The unfinished tasks by queue (handler, priority, tenant and so on).
+        subqueues: The unfinished tasks by queue.
         is_clean: Whether the previous owner handed over gracefully.
     """
 

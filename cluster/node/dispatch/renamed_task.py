@@ -1,7 +1,5 @@
 """Builds the replacement record for a waiting task whose handler an operator has renamed.
 
-An *envelope* is the content of a task's Kafka record. A *guarantee* is at-least-once, exactly-once or at-most-once.
-
 The task gets the new handler's guarantee, unless an attempt may have started under the old name. Then the record asks
 for the old guarantee, as a submit can, because an effect that must happen once may already exist. If the new handler
 cannot give that guarantee, the task is dead-lettered without a run.
@@ -23,7 +21,7 @@ from quorate.executor import Guarantee
 
 
 def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str, *, may_have_run: bool) -> bytes:
-    """Return the envelope for the new handler, whose lane (cost class) is `lane`."""
+    """Return the envelope for the new handler, whose lane is `lane`."""
     options, guarantee = dict(envelope.options), _earlier_guarantee(envelope, may_have_run=may_have_run)
     if guarantee != Guarantee.AT_LEAST_ONCE:
         # Keep the submit's own request. If an operator later retries the dead task, only that applies.

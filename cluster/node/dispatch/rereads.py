@@ -3,11 +3,10 @@
 A node keeps the offsets of all its unfinished tasks in an `Index`, but caches only some of their *bodies* (the values
 of the Kafka records). It reads records again for four purposes:
 
-- To refill the cache of a *subqueue*, which holds the tasks of one queue in one partition.
+- To refill the cache of a subqueue.
 - To sort the head of an *overflow* by tenant (`overflow.py`).
 - To *sweep* a partition, that is, to search it for cancelled, expired and long-waiting tasks (`sweep.py`).
-- To complete a *loan*, a group of tasks that this node borrows from another node. If their bodies are too large to
-  send, the other node sends only the offsets.
+- To complete a loan. If the tasks' bodies are too large to send, the lender sends only the offsets.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The unfinished tasks of one queue in one Kafka partition.
 
-A *queue* is the tasks with the same handler, priority, tenant and similar properties. A node keeps a `Subqueue` for
-each queue in each partition that it owns, and the *dispatcher* takes the tasks to run from its head.
+A node keeps a `Subqueue` for each queue in each partition that it owns, and the dispatcher takes the tasks to run from
+its head.
 
 A backlog can be much larger than memory. A subqueue therefore stores the offsets of all its tasks in compact bitmaps,
 but caches the *bodies* (Kafka keys and values) of only the first ones, in *chunks* of records that were read together.

@@ -1,11 +1,10 @@
 """The sweep: a background pass over tasks that wait for a long time, such as those of a paused handler.
 
-A node keeps an in-memory *index* of the unfinished tasks in its Kafka partitions. For each partition, and for each
-*subqueue* (the part of one queue that is in one partition), the index has a bitmap of unfinished offsets, named `open`.
-Long waits cause two problems, which the sweep solves by reading the waiting records from Kafka again.
+For each partition, and for each subqueue, the index has a bitmap of unfinished offsets, named `open`. Long waits cause
+two problems, which the sweep solves by reading the waiting records from Kafka again.
 
 First, a task is normally examined only when it is about to run, so a blocked queue would keep its cancelled and expired
-tasks forever. The sweep looks up each task's key (its ID) in the *ledger*, the state that Raft replicates, and:
+tasks forever. The sweep looks up each task's key in the ledger, and:
 
 - removes the task from the index if the ledger already has its outcome;
 - otherwise keeps the task if a live node has claimed it in order to run it;
@@ -90,7 +89,7 @@ class Sweep:
         self, index: Index, ordering: Ordering, ledger: Ledger, node: NodeState, is_busy: Callable[[int], bool]
     ) -> None:
         self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
-        # The passes in progress by *assignment*: the number of one period in which this node owns a partition.
+        # The passes in progress by assignment.
         self._passes: dict[int, _Pass] = {}
         self._rules = OperatorRules()
         self._cancellations = 0  # the node's count of cancellations at the last `plan`

@@ -1,16 +1,14 @@
 """The periodic work on the index (`index.py`): commits, handovers, and the summary for other threads and nodes.
 
-The *index* is a node's in-memory record of the unfinished tasks in the Kafka partitions that it owns. It has one
-*subqueue* for each queue in each partition. An unfinished task is in one of three states:
+The index has one subqueue for each queue in each partition. An unfinished task is in one of three states:
 
 - *Waiting*: it has not been dispatched yet.
 - *Dispatched*: it is in flight on this node, or `Lender` has lent it to another node to run.
-- *Held*: it is set aside, for example because it is running elsewhere. This includes tasks that are *in doubt*, for
-  which an operator must decide whether they took effect.
+- *Held*: it is set aside, for example because it is running elsewhere. This includes tasks that are in doubt.
 
-An *assignment* is one numbered period in which this node owns a partition. It ends gracefully with a *handover* to the
-next owner. That owner relies on the *ledger*, the state that Raft replicates, to learn which tasks it must not start.
-The handover therefore waits until the ledger records each dispatched task as claimed by a node or as finished.
+An assignment ends gracefully with a handover to the next owner. That owner relies on the ledger to learn which tasks it
+must not start. The handover therefore waits until the ledger records each dispatched task as claimed by a node or as
+finished.
 """
 
 from __future__ import annotations
@@ -57,7 +55,7 @@ class Upkeep:
         return [progress for progress in found if progress is not None]
 
     def summary(self) -> IndexSummary:
-        """Count the unfinished tasks by handler and kind (a named subset of its tasks), and estimate their memory."""
+        """Count the unfinished tasks by handler and kind, and estimate their memory."""
         counts: dict[tuple[str, str], QueueCount] = {}
         in_doubt = self._held.in_doubt()
         for subqueue in self._index.subqueues():
@@ -102,7 +100,7 @@ class Upkeep:
 
     def _may_hand_over(self, assignment: int) -> bool:
         """Return whether the ledger records every dispatched task of this assignment as claimed or finished."""
-        keys_in_flight = self._node.keys_from((Source.INDEX, assignment))  # a key is a task's integer ID
+        keys_in_flight = self._node.keys_from((Source.INDEX, assignment))
         dispatched_keys = [*keys_in_flight, *self._lender.keys_from(assignment)]
         if not dispatched_keys:
             return True
@@ -111,7 +109,7 @@ class Upkeep:
 
 
 def _sum(first: QueueCount, second: QueueCount) -> QueueCount:
-    """Add two counts, keeping the lane (cost class) of the one whose oldest task has waited longer."""
+    """Add two counts, keeping the lane of the one whose oldest task has waited longer."""
     is_second_older = 0 < second.since_ms < (first.since_ms or math.inf)
     # `add_counts` keeps the lane of its first argument.
     return add_counts(second, first) if is_second_older else add_counts(first, second)

@@ -12,8 +12,7 @@ Two objects do the work, and this module passes tasks between them. `TaskQueues`
 which to start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` follows
 each task that starts here until its record is *settled*: either completed, or given back to its queue.
 
-The *ledger* is the state that Raft replicates, and its connections also carry the messages between nodes. A *claim* in
-the ledger keeps other nodes from starting a task, and a *mark* records the task as executed.
+The ledger's connections also carry the messages between nodes.
 """
 
 from __future__ import annotations
@@ -96,8 +95,8 @@ class FlowThread:
     Attributes:
         is_drained: Set from outside while an operator has drained this node. No more tasks then start here, but queued
             tasks are still lent to other nodes.
-        waiting: How many tasks this node could start if it had the capacity, by handler and kind (a named subset of a
-            handler's tasks). This decides the size of its worker pools, and its share of each cluster-wide limit.
+        waiting: How many tasks this node could start if it had the capacity, by handler and kind. This decides the size
+            of its worker pools, and its share of each cluster-wide limit.
     """
 
     def __init__(

@@ -1,11 +1,11 @@
-"""The input queue of the *flow thread*, the one thread that owns a node's task queues and its tasks in flight.
+"""The input queue of the flow thread.
 
 All input for that thread arrives here. Any thread may add an item, and adding never waits. The main producers are:
 
 - The *log scanner*, which reads the Kafka topic of tasks and puts `Scanned` batches here. The flow thread adds them to
-  its in-memory *index* of unfinished tasks.
-- The *executor*, which runs the tasks. It reports most results as `Outcome` objects. Tasks that simply returned None
-  have no result to report, so it passes only their *keys* (integer IDs) to `done`.
+  its index.
+- The executor. It reports most results as `Outcome` objects. Tasks that simply returned None have no result to report,
+  so it passes only their keys to `done`.
 - The readers of the Kafka topics for delayed tasks, which offer the tasks that have become due.
 """
 

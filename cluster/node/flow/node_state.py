@@ -1,8 +1,5 @@
 """Implements the `NodeState` protocol, through which the dispatcher queries the node's components.
 
-The dispatcher chooses which queued task starts next. It runs on the node's *flow thread*, and groups the tasks into
-*queues* by handler, kind, priority and tenant. It identifies a task by its *key*, an integer ID.
-
 A task is *in flight* from when it is dispatched until it is finished or returned to its queue.
 """
 
@@ -35,12 +32,12 @@ class FlowContext:
     """The parts of a node that the flow thread works with.
 
     Attributes:
-        ledger: This node's access to the ledger, the state that Raft replicates.
+        ledger: This node's access to the ledger.
         limits: The limits and rules that operators have set.
-        labels: Knows the *lane* of each handler, a cost class such as `cpu-short`.
+        labels: Knows the lane of each handler.
         others: The latest status of the other nodes, and the handlers that they have.
         cancels: The pending cancellations.
-        orders: The order of tasks that share an order key, and therefore run one at a time.
+        orders: The order of tasks that share an order key.
         permits: The usage of the named limits.
     """
 

@@ -201,9 +201,9 @@ class TasksInFlight:
     def _hold_back_checked_tasks(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
         """Return the tasks to offer now, without the checked tasks for which no worker slot is free.
 
-        A *check* is a user's function that finds out whether an earlier attempt took effect. It may run before a retry,
-        or before every attempt. A checked task that had to queue in the executor could be returned unstarted, and would
-        need another check each time. It therefore waits in `_pending` for the next free slot.
+        A check may run before a retry, or before every attempt. A checked task that had to queue in the executor could
+        be returned unstarted, and would need another check each time. It therefore waits in `_pending` for the next
+        free slot.
 
         A checked task whose queue is paused, or can no longer run here, is appended to `returned` instead.
         """

@@ -1,8 +1,5 @@
 """Loads, reloads and disables a node's handler sources.
 
-A *source* is a place from which handlers are loaded: Python modules, a plugin, a jar, a C library or an HTTP service.
-The executor, which manages the worker processes, does the loading.
-
 The names of disabled sources are replicated through Raft, along with the operator's limits and pauses, so a source
 stays disabled on every node and across restarts. If a plugin changes while it is disabled, the new version is loaded
 when it is enabled again.

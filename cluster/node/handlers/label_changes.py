@@ -1,11 +1,8 @@
 """Decides which of this node's labels have changed enough to be replicated.
 
-A *label* is a handler's measured cost and the lane that follows from it. A change matters if it can affect another
-node's decisions: the lane is new or different, the mean has doubled or halved, or the sample count, which is the
-label's weight when nodes disagree, has quadrupled. A handler therefore causes only a few ledger commands per day.
-
-A *lane* is a class of tasks with similar cost, such as `cpu-short`. A *kind* is a named subset of a handler's tasks
-with its own label. The *ledger* is the state that Raft replicates to every node.
+A change matters if it can affect another node's decisions: the lane is new or different, the mean has doubled or
+halved, or the sample count, which is the label's weight when nodes disagree, has quadrupled. A handler therefore causes
+only a few ledger commands per day.
 """
 
 from __future__ import annotations

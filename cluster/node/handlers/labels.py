@@ -1,11 +1,9 @@
 """Shares what each node has learned about the cost of its handlers, so that all nodes route tasks alike.
 
-Tasks are routed to *lanes*, which are queues for tasks of similar cost, such as `cpu-short` or `io-long`. A node's
-executor measures the runs of each handler, and produces a *label*: the measured cost, and the lane that follows from
-it. A handler's tasks can be divided by their `kind` option, and each kind then has its own label.
+A node's executor measures the runs of each handler, and produces a label with the measured cost and the lane that
+follows from it. A handler's tasks can be divided by their `kind` option, and each kind then has its own label.
 
-The labels of all nodes are stored in a table of the *ledger* (`KeyService`), the state that Raft replicates. One thread
-copies labels in both directions:
+The labels of all nodes are stored in a table of the ledger (`KeyService`). One thread copies labels in both directions:
 
 - Once a second, it proposes the executor's new labels to the ledger. That fails without a quorum, and tasks are then
   routed by the labels already known.

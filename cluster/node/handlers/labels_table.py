@@ -1,15 +1,12 @@
 """The replicated table of labels, which lets all nodes route tasks alike and a new node start with known costs.
 
-A *label* holds a handler's measured run time and CPU time, and the lane that was chosen from them. A *lane* is a queue
-for tasks of similar cost, such as `cpu-short` or `io-long`. A *kind* is a named subset of a handler's tasks that is
-labeled separately.
+A label holds a handler's measured run time and CPU time, and the lane that was chosen from them.
 
 Each node reports its own measurements, so the table has one row per handler, kind and node. Tasks are routed by the
 *routing label*, which merges the rows of all nodes: each row votes for its lane with its number of samples, and in a
 tie a lane for long tasks wins. The rows of a node that has left the cluster are removed, or they would vote forever.
 
-The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
-`freeze` to write a snapshot, and `load` to restore one.
+The ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one.
 
 The rows are an immutable mapping in order of their last update, so any thread may read them and a snapshot needs no
 copy. When the table is full, the handler with the most rows loses its oldest row. A handler with very many kinds

@@ -4,9 +4,9 @@ All failures are recorded. Successful runs can reach a hundred thousand per seco
 bucket. It limits the rate, but lets a burst of a few thousand runs through completely. *Long* runs, which took at least
 a millisecond, take precedence over shorter ones.
 
-Most runs are reported by the *flow thread*, which owns the node's tasks in flight. For a batch without errors, it calls
-`sample` and then `record_batch`. For a failed run, it calls `save_failure_timing`, and then `record` once it is known
-whether the task is retried or dead-lettered.
+Most runs are reported by the flow thread. For a batch without errors, it calls `sample` and then `record_batch`. For a
+failed run, it calls `save_failure_timing`, and then `record` once it is known whether the task is retried or
+dead-lettered.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Filters the run history for a query, block by block, newest first.
 
 The history is a Kafka topic. Each record is a *block*: a batch of ended runs from one node, with a summary of their
-keys (task IDs), handlers, states and times.
+keys, handlers, states and times.
 
 A cursor is "OFFSET:ROW". The next page starts in the block at that offset, and searches backward from the run before
 position ROW. Any node can therefore continue a search that another node started.

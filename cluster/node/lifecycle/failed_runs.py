@@ -73,6 +73,6 @@ def dead_record(instruction: StoreDead, record: Record, planner: RetryPlanner, n
     attempts = planner.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
     queue = record.origin.queue
     value = with_tenant(record.value, queue.tenant)
-    # A dead record stores the task's lane (cost class) and priority in the form of a topic name.
+    # A dead record stores the task's lane and priority in the form of a topic name.
     topic = lane_topic(planner.prefix, queue.lane, queue.priority)
     return encode_dead(instruction.reason, value, attempts=attempts, topic=topic, classes=instruction.classes)

@@ -2,10 +2,10 @@
 
 Ledger calls go through `LedgerCalls`, Kafka writes through `ReliableStore`, and checks and runs to the executor.
 
-Claims are valid only while the node renews its *lease* in the ledger. If it cannot, claimed runs are interrupted two
+Claims are valid only while the node renews its lease in the ledger. If it cannot, claimed runs are interrupted two
 seconds before the lease ends. The executor also knows when the lease ends, in case this process is suspended.
 
-Only the node's *flow thread*, which dispatches all tasks, uses this object. It calls `turn` after each batch of events.
+Only the node's flow thread uses this object. It calls `turn` after each batch of events.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class LifeDriver:
     `settled` has the records that were completed or given back.
 
     `starting` counts the tasks that will need a worker slot once their claim or check is answered. It is keyed by
-    handler and *kind*, an optional name for a subset of the handler's tasks.
+    handler and kind.
 
     Args:
         ledger: The ledger's API.
@@ -271,7 +271,7 @@ class LifeDriver:
     def _count_answer(self, event: Event) -> None:
         """Update the counters, the reserved slots and the history for an answer of the ledger.
 
-        A mark is *overtaken* if another node has taken over the task. A task is *in doubt* if its check could not tell.
+        A mark is *overtaken* if another node has taken over the task.
         """
         counters = self.counters
         match event:

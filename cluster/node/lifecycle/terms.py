@@ -1,8 +1,7 @@
 """Determines a task's `Terms`: its delivery guarantee, and the settings for recovering it after a node dies.
 
 The guarantee is at-least-once, exactly-once or at-most-once. It is the one that the task's submit requested, or else
-the one that its handler declares, or else the cluster's default. An exactly-once task needs a *check*: a function of
-the handler that reports whether an earlier attempt took effect.
+the one that its handler declares, or else the cluster's default. An exactly-once task needs a check.
 
 A guarantee *cannot be provided* if it is exactly-once and the handler has no check, or if the submit tries to override
 a guarantee other than at-least-once.

@@ -1,14 +1,13 @@
 """Applies the changes that an operator can request through any node.
 
 These are changes to limits (including pauses and purges), handler renames, freeing an idempotency key, adding or
-removing a member, and closing the session of a dead node. Each is a command to the *ledger*, the state that Raft
-replicates.
+removing a member, and closing the session of a dead node. Each is a command to the ledger.
 
 A caller must know whether a failed change took effect. `Refused` means that the change was rejected. `Unavailable` says
 in its message either that nothing was changed, or that the change may have been applied.
 
-During a rolling upgrade, limit changes are written in an older format. That ends with the *switch*, the moment at which
-the cluster stops supporting nodes of versions 0.1 and 0.2.
+During a rolling upgrade, limit changes are written in an older format. That ends with the switch, when the cluster
+stops supporting nodes of versions 0.1 and 0.2.
 """
 
 from __future__ import annotations
@@ -150,7 +149,7 @@ class OperatorChanges:
             raise Refused(why)
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
-        """Free a unique value (an idempotency key) for reuse. Return the key (ID) of the task that had it, or 0."""
+        """Free a unique value for reuse. Return the key of the task that had it, or 0."""
         if len(value) > UNIQUE_CHARACTERS_MAX:
             return 0  # a submit with such a long value is refused, so no task has it
         with ledger_errors("quorate unique free"):
@@ -171,7 +170,7 @@ class OperatorChanges:
                 raise Refused(str(error)) from error
 
     def session_ended(self, node: str, session: int, timeout_s: float) -> None:
-        """Handle a report that `node` has died, by closing its *session*: the lease under which it claims tasks.
+        """Handle a report that `node` has died, by closing its session.
 
         Any API caller can send this report, so it is verified first. The node must be disconnected from this one, and
         its address must refuse TCP connections.

@@ -1,8 +1,8 @@
 """Decides how much of a cluster-wide limit a node requests, and how much of it the node may use now.
 
-The cluster-wide limit, `total`, is divided into one *share* per node. The ledger, the state that Raft replicates,
-records two numbers for each node: its share (`held`) and its demand (`wanted`). It identifies the node by its *session*
-number. Each node enforces a *local limit* that is at most its share.
+The cluster-wide limit, `total`, is divided into one *share* per node. The ledger records two numbers for each node: its
+share (`held`) and its demand (`wanted`). It identifies the node by its session number. Each node enforces a *local
+limit* that is at most its share.
 
 A node keeps its share while no other node needs more, so a steady load costs no Raft entries. When demand exceeds the
 total, each node is entitled to an equal part. A node that holds more starts no tasks until enough have ended to release

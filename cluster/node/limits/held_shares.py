@@ -1,15 +1,15 @@
 """Tracks the shares of cluster-wide limits that this node holds, and requests changes to them.
 
 A cluster-wide limit, such as 100 concurrent tasks of a handler, is divided among the nodes. A node's *share* has two
-amounts: it may hold 30, for example, and want 50. Nodes request their shares from the *ledger* (`KeyService`), the
-state that Raft replicates, which ensures that the held amounts never add up to more than the limit.
+amounts: it may hold 30, for example, and want 50. Nodes request their shares from the ledger (`KeyService`), which
+ensures that the held amounts never add up to more than the limit.
 
 Only one request is pending at a time, so that a late request cannot take effect after its successor. If a request
 fails, `resolve` must find out which shares the node now has before the next request is sent.
 
-Shares belong to the node's *session*, a registration in the ledger that stays open while the node renews its lease. A
-new session normally starts without shares. But if the old session closed during a request, `KeyService` sends that
-request again in the new session, which then starts with the shares that the request was granted.
+Shares belong to the node's session. A new session normally starts without shares. But if the old session closed during
+a request, `KeyService` sends that request again in the new session, which then starts with the shares that the request
+was granted.
 """
 
 from __future__ import annotations

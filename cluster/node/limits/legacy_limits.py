@@ -1,8 +1,8 @@
 """Converts operators' changes to and from the format of versions 0.1 and 0.2, for Raft commands and snapshots.
 
 A `Change` is a verb, such as "set" or "pause", applied to a `Subject`, which has a kind and a name. The old format has
-one string for the subject, such as `handler:NAME`. The only kinds with a name are handlers, lanes (classes of tasks)
-and sources (sets of handlers that are loaded together). Other changes are disguised as changes to those:
+one string for the subject, such as `handler:NAME`. The only kinds with a name are handlers, lanes and sources. Other
+changes are disguised as changes to those:
 
     Change                          Old verb and subject
     set a cluster-wide limit        set    handler:NAME (all nodes)        (see `_SUFFIXES`)

@@ -43,7 +43,7 @@ class Kind(enum.StrEnum):
     """The type of a subject. For subjects that can have a limit, the kind also determines what is limited."""
 
     HANDLER = "handler"  # concurrent tasks of a handler on each node
-    LANE = "lane"  # the same for a lane: a class of tasks with similar cost, such as `cpu-short`
+    LANE = "lane"  # the same for a lane
     SOURCE = "source"  # a set of handlers that are loaded together
     NODE = "node"  # pausing a node drains it
     TOTAL = "total"  # concurrent tasks of a handler on all nodes

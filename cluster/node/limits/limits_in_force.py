@@ -1,11 +1,10 @@
 """Applies the operators' limits, pauses and purges on this node.
 
-Operators set them in the *ledger*, the state that Raft replicates to every node. They apply to handlers and to *lanes*,
-classes of tasks with similar cost such as `cpu-short`. A change takes effect in two steps:
+Operators set them in the ledger. They apply to handlers and to lanes. A change takes effect in two steps:
 
 1. The ledger's thread updates `table`. That immediately replaces `rules()`, and sets the event `has_changed`.
-2. Another thread waits for that event and calls `apply`, which passes the new limits to the *executor*, the part of the
-   node that manages the worker processes. From then on, `state()` includes the change. Every node logs it.
+2. Another thread waits for that event and calls `apply`, which passes the new limits to the executor. From then on,
+   `state()` includes the change. Every node logs it.
 
 A cluster-wide limit is divided among the nodes. This node's part is its *share*, which the executor enforces.
 """

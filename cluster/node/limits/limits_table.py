@@ -1,12 +1,11 @@
 """The replicated table of what operators changed: limits, pauses, purges, drained nodes and renamed handlers.
 
-The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
-`freeze` to write a snapshot, and `load` to restore one. The state is immutable, so any thread may read it. Nodes
-compare a hash of the results of all commands, so every version must return the same results and the same error texts.
+The ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one. The state
+is immutable, so any thread may read it. Nodes compare a hash of the results of all commands, so every version must
+return the same results and the same error texts.
 
 Each command is a `Change`: a verb, such as set or pause, applied to a *subject*. A subject is, for example, a handler,
-a *lane* (a class of tasks with similar cost) or a *source* (a set of handlers that are loaded together). The table
-keeps the changes that are in force, and a short history.
+a lane or a source. The table keeps the changes that are in force, and a short history.
 
 A *purge* drops the tasks that were submitted before it. Its time is the wall clock of the node that proposed it, as
 recorded in the Raft log, so all nodes agree on it. If that clock is wrong, too few or too many tasks are dropped.

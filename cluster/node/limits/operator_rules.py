@@ -1,7 +1,6 @@
 """The operators' settings that decide whether a task may run: pauses, purges, renames and limits.
 
-A *purge* drops the tasks of a handler, lane or tenant that were submitted up to a given time. A *lane* is a class of tasks with
-similar cost, such as `cpu-short`.
+A *purge* drops the tasks of a handler, lane or tenant that were submitted up to a given time.
 
 `OperatorRules` is an immutable snapshot of these settings, which are stored in `LimitsState`. Every change produces a
 new snapshot, so a reader always sees one consistent state.

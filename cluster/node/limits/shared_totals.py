@@ -2,7 +2,7 @@
 
 A *total* is a cluster-wide limit on one handler, such as 100 concurrent tasks. It is identified by its *subject*, which
 names the type of limit and the handler, as in `rate:send_mail`. Each node holds a *share* of the total. The shares are
-recorded in the *ledger*, the state that Raft replicates, which ensures that they never add up to more than the total.
+recorded in the ledger, which ensures that they never add up to more than the total.
 
 A background thread repeats these steps for each total:
 
@@ -11,7 +11,7 @@ A background thread repeats these steps for each total:
 3. Pass the resulting local limit to the executor, which runs the tasks and enforces the limit.
 4. Request the planned share from the ledger.
 
-Shares are valid only while the node renews its *lease* in the ledger. When the lease is about to end, the local limits
+Shares are valid only while the node renews its lease in the ledger. When the lease is about to end, the local limits
 drop to zero, so that running tasks have a few seconds to finish before other nodes can get the shares.
 """
 

@@ -1,7 +1,6 @@
 """Reads the handlers' cluster-wide limits from the limits table, and applies a node's shares to its executor.
 
-A *total* is such a limit, and a *share* is the part of it that one node holds in the ledger, the state that Raft
-replicates. The *executor* is the part of a node that runs tasks.
+A *total* is such a limit, and a *share* is the part of it that one node holds in the ledger.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Adds up the nodes' reports of their unfinished tasks to get the backlog of the whole cluster.
 
-Each node keeps an in-memory *index* of the unfinished tasks in the Kafka partitions that it owns. It reports one
-`QueueCount` per handler and *kind* (a named subset of a handler's tasks). This module totals the counts by handler, and
-by *lane* (a class of tasks with similar cost, such as `cpu-short`). Small counts that do not fit into a report are
-combined into one count per lane, with an empty handler name.
+Each node's index reports one `QueueCount` per handler and kind. This module totals the counts by handler, and by lane.
+Small counts that do not fit into a report are combined into one count per lane, with an empty handler name.
 
 Reports are about a second old, so a partition that moves to another node may be reported twice or not at all. If two
 reports cover the same partition, the older report is ignored. If a partition is missing, the counts from the last time

@@ -1,8 +1,7 @@
 """The replicated cluster version, which records that the cluster has switched to the task topic.
 
 Up to version 0.2, tasks were stored in other topics. An upgraded cluster *switches* once, to the single task topic. The
-ledger (the state that Raft replicates) calls `apply` for each committed command, `freeze` to write a snapshot, and
-`load` to restore one.
+ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one.
 
 The version only ever rises. Until it is set, the table is left out of snapshots, so that version 0.2 can read them.
 From then on, nodes of older versions are refused when they connect.

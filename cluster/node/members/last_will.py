@@ -4,11 +4,6 @@ A node's claims normally stay valid until its lease ends. However, the executor'
 Once the kernel reports that the node and all its runners are gone, the fork server executes `client/last_will.py`. That
 program asks any live node to close the session, so the claims are taken over immediately. If it cannot run, as when the
 machine fails, the lease expires as usual. A node that accepts remote workers leaves no last will.
-
-`KeyService` is this node's access to the ledger, the state that Raft replicates. A session is the period in which a
-node may hold claims, which are ledger entries that give it the right to run a task. It stays open while the node renews
-its *lease*. *Runners* are the processes that run tasks, and the fork server is the helper process from which workers
-are forked.
 """
 
 from __future__ import annotations

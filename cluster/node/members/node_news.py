@@ -3,9 +3,6 @@
 The status is JSON, so that during a rolling upgrade a node can ignore the fields that it does not know. Its size is
 bounded: a busy node reports only its oldest tasks and its newest progress reports. It lists the task counts of its
 largest queues individually, and adds up the rest.
-
-A task's *key* is its integer ID. A *lane* is a class of tasks with similar cost, such as `cpu-short`. A node's
-*executor* runs its tasks.
 """
 
 from __future__ import annotations

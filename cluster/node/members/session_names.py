@@ -1,8 +1,4 @@
-"""Resolves a session to the name of its node, or else to its address.
-
-A node opens a numbered *session* in the ledger when it starts or has lost its previous one. `KeyService` is this node's
-access to the ledger, the state that Raft replicates.
-"""
+"""Resolves a session to the name of its node, or else to its address."""
 
 from __future__ import annotations
 

@@ -13,8 +13,7 @@ from quorate.cluster.values.views import BacklogView, LanesView, NodeView, RunVi
 class ClusterSample:
     """One sample of the cluster. `at_s` is monotonic time, and `runs` are the recently ended runs, newest first.
 
-    `lanes` has one view per node, with that node's worker processes (*runners*) and the backlog of each *lane*, a class
-    of tasks with similar cost.
+    `lanes` has one view per node, with that node's runners and the backlog of each lane.
     """
 
     at_s: float

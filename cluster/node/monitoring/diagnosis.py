@@ -2,7 +2,7 @@
 
 A finding with `is_wrong` prevents something from working or will lose data. The others are early warnings.
 
-A node's `peer` is its Raft address, and the *ledger* is the state that Raft replicates.
+A node's `peer` is its Raft address.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ The cluster is healthy if every member responds and is ready, there is a leader,
 stalled, and neither Kafka nor a disk holds up tasks. Dead-lettered tasks, and tasks that may have taken effect twice,
 are reported but do not count against it.
 
-A task is *in doubt* when an operator must decide whether it took effect. The *ledger* is the state that Raft
-replicates, and a node's `peer` is its Raft address.
+A node's `peer` is its Raft address.
 """
 
 from __future__ import annotations

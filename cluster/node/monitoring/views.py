@@ -1,10 +1,7 @@
 """Builds the status reports ("views") that the API returns about this node and the cluster.
 
-Each public method of `NodeViews` builds one report, mostly by copying figures from three places:
-
-- The *ledger* is the state that Raft replicates.
-- The executor runs tasks in worker processes. It divides them into *lanes*, classes of tasks with similar cost.
-- The *index* is this node's in-memory list of the unfinished tasks in its Kafka partitions.
+Each public method of `NodeViews` builds one report, mostly by copying figures from the ledger, the executor and the
+index.
 """
 
 from __future__ import annotations
@@ -225,8 +222,8 @@ class NodeViews:
     def labels(self) -> list[LabelView]:
         """List every node's labels.
 
-        A *label* is the lane that one node has measured for a handler, or for one kind of the handler's tasks. Nodes
-        can disagree, so `LabelView.routes` says whether the cluster actually sends those tasks to the label's lane.
+        Each node measures its own labels. Nodes can disagree, so `LabelView.routes` says whether the cluster actually
+        sends the tasks to the label's lane.
         """
         rows = self._labels.rows
         lane_in_use = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}

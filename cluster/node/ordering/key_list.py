@@ -1,7 +1,7 @@
 """The list in which the order table (`task_order.py`) stores the task keys of one order key.
 
-Tasks that share an *order key* run one at a time, in the order of this list. Below, *key* always means a task's integer
-ID. A key is *unconfirmed* until Kafka is known to have the task, and *executed* once the task has finished.
+Below, "key" always means a task's key, never an order key. A key is *unconfirmed* until Kafka is known to have the
+task.
 
 The list is packed into bytes, so that searching and copying it creates no Python objects.
 """

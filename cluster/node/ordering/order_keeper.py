@@ -2,8 +2,7 @@
 
 `node/ordering/order_upkeep.py` decides which commands to propose.
 
-Tasks that share an order key run one at a time, in the order that this table lists. `KeyService` is this node's access
-to the ledger, the state that Raft replicates.
+Tasks that share an order key run one at a time, in the order that this table lists.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """The leader's cleanup of the order table in `task_order.py`.
 
-For each *order* (the tasks that share an order key and run one at a time), that Raft-replicated table lists the tasks'
-integer *keys*. A submit appends its key, stores the task in Kafka, and then *confirms* the key.
+For each order key, that table lists the tasks' keys as an *order*. A submit appends its key, stores the task in Kafka,
+and then *confirms* the key.
 
-It proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks. It also cleans up
-the table of debounced tasks (`bursts.py`).
+The cleanup proposes to skip keys whose submit was never confirmed, and to remove the keys of finished tasks. It also
+cleans up the table of debounced tasks (`bursts.py`).
 """
 
 from __future__ import annotations

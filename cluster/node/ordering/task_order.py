@@ -68,8 +68,8 @@ def skip(number: int) -> list[Any]:
 class OrderTable:
     """Stores the list of keys of each order. An unconfirmed key is stored as its negative.
 
-    The table is part of the *ledger*, the state that Raft replicates, which calls `apply` for each committed command.
-    All commands are safe to repeat. Any thread may read.
+    The table is part of the ledger, which calls `apply` for each committed command. All commands are safe to repeat.
+    Any thread may read.
 
     Attributes:
         tasks: The number of keys in all lists together.

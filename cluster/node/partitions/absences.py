@@ -1,8 +1,7 @@
 """Decides when an absent node loses its Kafka partitions.
 
-A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. Another node may
-take over a session's running tasks only after its lease has ended. Two nodes may safely read one partition, however, so
-partitions move much sooner.
+Another node may take over a session's running tasks only after its lease has ended. Two nodes may safely read one
+partition, however, so partitions move much sooner.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Balanced assignment of partition numbers to sessions, with as few moves as possible.
 
-A *session* is one node's numbered, leased membership in the ledger, the state that Raft replicates. The owner of number
-3 reads partition 3 of the task topic and of every delay topic.
+The owner of number 3 reads partition 3 of the task topic and of every delay topic.
 
 This function is part of the replicated partitions table. Every node must get the same result for the same input, so a
 change to it needs a new command.

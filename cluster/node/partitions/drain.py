@@ -3,8 +3,8 @@
 A drained node lets its running tasks finish and starts no others. It withdraws the tasks that are queued in its
 executor, and hands its Kafka partitions and the Raft leadership over to other nodes.
 
-Only *voters*, the nodes that vote in Raft, can own partitions. If all voters are drained, they therefore keep their
-partitions, and pass the tasks to non-voting nodes to run.
+Only voters can own partitions. If all voters are drained, they therefore keep their partitions, and pass the tasks to
+non-voting nodes to run.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Decides which partitions this node may read, and what it reports to the table that assigns them.
 
-Quorate assigns partitions itself, in a table (`partitions_table.py`) of the *ledger*, the state that Raft replicates.
-A node appears there as its *session*, a numbered membership that lasts while the node renews its lease. The table deals
-in partition *numbers*: the owner of number 3 reads partition 3 of every consumed topic.
+Quorate assigns partitions itself, in a table (`partitions_table.py`) of the ledger. A node appears there as its
+session. The table deals in partition *numbers*: the owner of number 3 reads partition 3 of every consumed topic.
 
 Ownership goes through these steps:
 

@@ -1,11 +1,11 @@
 """Gets this node its share of the Kafka partitions, and tells its consumers (the *readers*) which ones to read.
 
-Quorate does not use Kafka's consumer groups to assign partitions. It uses a *partitions table* in the ledger, the state
-that Raft replicates, which this node accesses through `KeyService`. The table assigns partition *numbers*: the owner of
-number 3 reads partition 3 of the task topic and of every topic for delayed tasks.
+Quorate does not use Kafka's consumer groups to assign partitions. It uses a *partitions table* in the ledger. The table
+assigns partition *numbers*: the owner of number 3 reads partition 3 of the task topic and of every topic for delayed
+tasks.
 
-The table knows a node by its *session*, a numbered registration that stays open while the node renews its lease.
-`NOBODY` stands for no session. A partition number passes through a node as follows:
+The table knows a node by its session. `NOBODY` stands for no session. A partition number passes through a node as
+follows:
 
 1. The node *volunteers*: it tells the table that its session can own partitions. Only Raft voters do this.
 2. The table gives the session a *grant* for the number, and the readers start. Each new grant of a number has a higher

@@ -1,8 +1,7 @@
 """The replicated table that decides which node reads which Kafka partitions.
 
-The table is part of the *ledger*, the state that Raft replicates. The ledger calls `apply` for each committed command,
-`freeze` to write a snapshot, and `load` to restore one. A node appears here as its *session*, a numbered membership
-that lasts while the node renews its lease.
+The ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one. A node
+appears here as its session.
 
 The table assigns partition *numbers*: the owner of number 3 reads partition 3 of the task topic and of every delay
 topic. One period of such ownership is a *grant*, and each grant of a number has a new epoch.

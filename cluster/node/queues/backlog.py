@@ -30,8 +30,7 @@ class Backlog:
         others: Knows the other nodes' handlers.
         local_handlers: This node's handlers.
         limits: The operators' limits and pauses.
-        lane_for: Returns the current *lane* (cost class, such as `cpu-short`) of the tasks with a given handler and
-            `kind` option.
+        lane_for: Returns the current lane of the tasks with a given handler and `kind` option.
         partition_count: Returns the number of partitions of the task topic, or 0 if it is unknown.
     """
 

@@ -5,8 +5,7 @@ The owner of a Kafka partition knows which of its tasks are unfinished, but not 
 
 - `waiting`: not yet passed to a node to run.
 - `dispatched`: passed to a node, and either running or about to start.
-- `held`: set aside because they are running elsewhere, or are *in doubt*: an operator must decide whether they took
-  effect.
+- `held`: set aside because they are running elsewhere, or are in doubt.
 
 Separately, every node reports how many tasks its workers are running. `QueueCounter` combines the two reports into a
 `QueueView`, which shows every unfinished task as running, in doubt, or otherwise waiting. For example, with 10 tasks
@@ -45,8 +44,8 @@ class _Reason(NamedTuple):
 class QueueCounter:
     """Describes the queues from one count of the backlog.
 
-    `nodes` are the reports from which `backlog` was counted. `lane_for` returns the *lane* (cost class, such as
-    `cpu-short`) of the tasks with a given handler and `kind` option.
+    `nodes` are the reports from which `backlog` was counted. `lane_for` returns the lane of the tasks with a given
+    handler and `kind` option.
     """
 
     def __init__(

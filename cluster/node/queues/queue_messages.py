@@ -3,7 +3,7 @@
 They use the connections between nodes and may be lost. A reply names waiting tasks only by offset, and the asking node
 reads them from Kafka, so that large bodies do not delay Raft's messages.
 
-The queries serve paged task lists, and a *cursor* says where a page starts. A *key* is a task's integer ID.
+The queries serve paged task lists, and a *cursor* says where a page starts.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 A caller sends a `Query`, and gets one page of tasks and a cursor for the next page. There are two kinds of page:
 
-- Running, delayed and retrying tasks are sorted by *position*: the pair of due time (0 for a running task) and key (the
-  task's integer ID). `FirstTasks` builds the page. Its cursor is the position of the last task, as "DUE_MS:KEY".
+- Running, delayed and retrying tasks are sorted by *position*: the pair of due time (0 for a running task) and key.
+  `FirstTasks` builds the page. Its cursor is the position of the last task, as "DUE_MS:KEY".
 - Waiting tasks are read from Kafka partitions, and `merged_page` merges them by submit time. Its cursor has the next
   offset to read in each partition, as "PARTITION:OFFSET,PARTITION:OFFSET".
 

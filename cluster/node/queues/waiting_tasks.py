@@ -2,8 +2,8 @@
 
 The node that serves a listing first asks every node for the offsets of the unfinished tasks in its partitions. This
 module then reads the records at those offsets, and leaves out the tasks that are not actually waiting. To recognize
-them, it consults the *ledger*, the state that Raft replicates. The ledger has the outcome of each finished task, and a
-*claim* for each task that a node has reserved to run.
+them, it consults the ledger. The ledger has the outcome of each finished task, and a claim for each task that a node
+has reserved to run.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Decides whether a failed task is retried, and builds the Kafka record for its next attempt.
 
-A task's Kafka record holds an *envelope*: the handler's name, the arguments and a dict of options. To retry a task, the
-node writes a copy of the envelope to a *delay tier*, a topic in which records wait until they are due.
+To retry a task, the node writes a copy of its envelope to a delay tier.
 
 The copy carries everything that the next attempt needs to know about the earlier ones. Its field `after` is the number
 of the attempt that failed. Its options hold the history of attempts and the number of failures under each *rule*, the
@@ -74,7 +73,7 @@ NO_SUSPICION = Suspicion()
 def with_claim_required(value: bytes) -> bytes:
     """Return the encoded envelope with the `CLAIMED` option set, for a task that may have started elsewhere.
 
-    The option makes a node *claim* the task, that is, get the exclusive right to run it, before starting it.
+    The option makes a node claim the task before starting it.
     """
     envelope = decode_envelope(value)
     return encode_envelope(

@@ -1,4 +1,4 @@
-"""Builds the task for one firing (one occurrence) of a schedule, identically on every node."""
+"""Builds the task for one firing of a schedule, identically on every node."""
 
 from __future__ import annotations
 

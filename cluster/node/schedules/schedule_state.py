@@ -1,8 +1,4 @@
-"""The immutable state of a schedule, and its encoding in commands and snapshots.
-
-The state is replicated through Raft. A *firing* is one occurrence of a schedule, which creates one task. A *key* is a
-task's integer ID, and it is *executed* once the task has finished.
-"""
+"""The immutable state of a schedule, and its encoding in commands and snapshots."""
 
 from __future__ import annotations
 

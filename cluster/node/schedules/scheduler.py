@@ -1,9 +1,9 @@
 """Fires schedules while this node is the leader.
 
-A *firing* is one occurrence of a schedule, and creates one task. Schedules and their firings are kept in a table of the
-*ledger*, the state that Raft replicates. When a schedule is due, the Raft leader takes three steps:
+Schedules and their firings are kept in a table of the ledger. When a schedule is due, the Raft leader takes three
+steps:
 
-1. Record the firing in the table, with a new *key*, the integer ID of its task. The firing is now *open*.
+1. Record the firing in the table, with a new key. The firing is now *open*.
 2. Store the task in Kafka.
 3. Confirm the firing in the table, which closes it.
 

@@ -1,9 +1,6 @@
 """Adds, changes and lists schedules for applications and operators.
 
 Cron expressions, time zones and handlers are validated here, before a command is proposed to the ledger.
-
-`KeyService` is this node's access to the ledger, the state that Raft replicates. A *firing* is one occurrence of a
-schedule. A *barrier* waits until the local replica has all earlier changes.
 """
 
 from __future__ import annotations

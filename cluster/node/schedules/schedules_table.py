@@ -1,12 +1,12 @@
-"""The table of schedules and their progress, which is part of the *ledger*, the state that Raft replicates.
+"""The table of schedules and their progress, which is part of the ledger.
 
 A schedule is due at its *fire times*: repeatedly, or just once if it has an `at_ms`. For each fire time, the leader
 creates one task, called a *firing*, and writes it to Kafka. So that a change of leader neither loses nor duplicates a
 firing, the ledger gets one command before that write and one after it:
 
-1. "fire" decides the fire times that have come: each is either skipped or given a *key*, the integer ID of its task.
-   The new firings are added to the schedule's `open` list, and its `decided_through_ms` advances. The command is
-   refused if `decided_through_ms` has changed since the leader read it, so no fire time is decided twice.
+1. "fire" decides the fire times that have come: each is either skipped or given a key. The new firings are added to the
+   schedule's `open` list, and its `decided_through_ms` advances. The command is refused if `decided_through_ms` has
+   changed since the leader read it, so no fire time is decided twice.
 2. "confirm" removes firings from `open` once Kafka has acknowledged their tasks. A leader that finds a firing still
    open writes its task again under the same key.
 

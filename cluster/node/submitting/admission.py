@@ -1,16 +1,14 @@
 """Admission control: refuse new tasks of a handler whose own backlog is too large.
 
-A handler belongs to a *lane*, a class of tasks with similar cost such as `cpu-short`. The lane's *slots* are the number
-of its tasks that can run concurrently. A submit is refused if this estimate exceeds the limit:
+A submit is refused if this estimate exceeds the limit:
 
     backlog_s = the handler's unfinished tasks x its mean run time / the slots of its lane on all nodes
 
 The numbers come from a snapshot of the cluster's backlog, which the caller passes to `update` periodically and which
 excludes delayed tasks. The tasks that this node has admitted since then are added, so a burst is noticed immediately.
 
-Each node also keeps an in-memory *index* of the unfinished tasks in its Kafka partitions. A handler that has filled an
-index is refused regardless of the estimate. If the handler's run time is unknown or its lane has no slots, there is no
-estimate, and only the index limit applies.
+A handler that has filled a node's index is refused regardless of the estimate. If the handler's run time is unknown or
+its lane has no slots, there is no estimate, and only the index limit applies.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Stores tasks that must be recorded both in Kafka and in the *ledger*, the state that Raft replicates.
+"""Stores tasks that must be recorded both in Kafka and in the ledger.
 
-Two options of a submit need the ledger, which refers to a task by its integer ID, or *key*:
+Two options of a submit need the ledger:
 
-- With a *unique value*, such as "invoice-17", repeated submits create only one task. The ledger binds the value to the
+- With a unique value, such as "invoice-17", repeated submits create only one task. The ledger binds the value to the
   key of the first task that asks for it.
 - Tasks with the same `order_key` option run one at a time. The ledger keeps their keys in a list, called an *order*.
 

@@ -2,8 +2,6 @@
 
 The next block is requested when half of the current one is used. A crash loses the rest of a block, but no key is
 issued twice.
-
-A key is the integer that identifies a task. `KeyService` reserves ranges of them through Raft.
 """
 
 from __future__ import annotations

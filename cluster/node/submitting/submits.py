@@ -1,12 +1,11 @@
-"""Accepts new tasks: each is either refused with a reason, or gets a key (its integer ID) and is stored in Kafka.
+"""Accepts new tasks: each is either refused with a reason, or gets a key and is stored in Kafka.
 
 `submit` takes these steps:
 
 1. Validate each task, refuse it if the backlog is too large, and choose its topic and queue (its `_Route`). This is
    done once for all tasks with the same handler and options. A refusal is returned as a `Submitted` with an error.
-2. Give each task a key, unless the client has reserved one. Keys come from the *ledger*, the state that Raft
-   replicates.
-3. Encode the record: a *header* that names the task's queue, followed by an *envelope* with the task itself.
+2. Give each task a key, unless the client has reserved one. Keys come from the ledger.
+3. Encode the record: a *header* that names the task's queue, followed by an envelope with the task itself.
 4. Write the record to the task topic or, if the task is delayed, to a delay topic.
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
@@ -99,8 +98,7 @@ class Submits:
         durable_producer: A producer that waits for all replicas.
         handlers: This node's handlers, by name.
         guarantee: The cluster's default guarantee.
-        lane_for: Returns the lane (cost class, such as "cpu-short") for a handler and a task's `kind`, which is a
-            category of the handler's work whose cost is measured separately.
+        lane_for: Returns the lane for a handler and a task's `kind`.
         max_backlog_s: Returns the backlog, in seconds of work, above which tasks are refused.
         directory: Returns the handlers of the other nodes.
         rules: Returns the operators' current rules, such as renames.

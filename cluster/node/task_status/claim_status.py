@@ -1,8 +1,5 @@
 """Derives a task's status from its claim in the ledger.
 
-The *ledger* is the state that Raft replicates. A *claim* there gives one *session* (a node's leased membership) the
-right to run a task. A task is *in doubt* when an operator must decide whether it took effect.
-
 The claim takes precedence over the nodes' reports, because a quorum agreed on it and the reports can be a second old.
 """
 

@@ -1,11 +1,7 @@
 """Lists tasks that are in doubt, and records an operator's decision about them.
 
-Before a node runs a task, it *claims* the task's *key* (integer ID) in the *ledger*, the state that Raft replicates.
-The claim belongs to the node's *session*, a membership that lasts while the node renews its lease.
-
-After a crash, a *check*, which is a user's function, looks for the effect of the interrupted attempt. If the check
-cannot tell, the task is *in doubt*. Its Kafka record is kept, and delays no other task. Only an operator ends that
-state, with one of two decisions: *executed* marks the task as done, and *retry* runs it again without a check.
+The Kafka record of a task in doubt is kept, and delays no other task. Only an operator ends that state, with one of two
+decisions: *executed* marks the task as done, and *retry* runs it again without a check.
 
 This module also lists *overtaken* runs: those that finished after another session had taken over their key. The task
 may then have taken effect twice, so the ledger calls such a run a possible *double effect*.

@@ -3,12 +3,8 @@
 The node that answers collects what it knows in `TaskFacts`, and `explain` turns that into sentences, each with a
 machine-readable *code*. The first sentence says where the task is. The others give further obstacles and advice.
 
-A task, identified by its integer *key*, first waits in Kafka. Delayed tasks have separate topics there, the
-*delay tiers*. A task that is due is *dispatched* to a node's *executor*, which queues it until a worker is free.
-Workers are divided into *lanes*, one for each class of tasks with similar cost, such as `cpu-short`.
-
-Tasks that share an *order key* run one at a time. A task is *in doubt* when an operator must decide whether it took
-effect.
+A task first waits in Kafka, in a delay tier if it is delayed. A task that is due is dispatched to a node's executor,
+which queues it in its lane until a worker is free.
 """
 
 from __future__ import annotations

@@ -11,10 +11,9 @@ No single component sees every stage, so `Explanations.explain` collects the fac
 returns the facts with more fields filled in.
 
 1. Look up the task's status.
-2. Find its *envelope*, the decoded Kafka record. If the task is not dispatched to this node, search Kafka.
+2. Find its envelope. If the task is not dispatched to this node, search Kafka.
 3. Read the task's earlier runs from the history.
-4. Add the pauses and limits that apply to it, and the load of its *lane*, a class of tasks with similar cost such as
-   `cpu-short`.
+4. Add the pauses and limits that apply to it, and the load of its lane.
 
 `node/task_status/explanation.py` then turns the facts into sentences.
 """
@@ -63,7 +62,7 @@ class Explanations:
 
     Args:
         name: This node's name.
-        ledger: This node's access to the state that Raft replicates.
+        ledger: This node's access to the ledger.
         executor: Runs this node's tasks.
         flow: Has the envelopes of the tasks that are dispatched to this node.
         tasks: Looks up the status of tasks.
@@ -75,7 +74,7 @@ class Explanations:
         orders: Lists the tasks of each order key (see `_with_order`).
         permits: The usage of the named limits.
         limits: Returns the operators' current pauses, purges and limits.
-        lane_for: Returns the lane for a handler and a task's `kind`, an optional name for a subset of its tasks.
+        lane_for: Returns the lane for a handler and a task's `kind`.
     """
 
     def __init__(
@@ -244,7 +243,6 @@ class Explanations:
         place = facts.in_executor or facts.local_handler_load  # both fields hold a result of `Executor.place`
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
-        # A task is *in doubt* if it is unknown whether an attempt took effect, and an operator must decide.
         doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         # The cluster-wide limits, such as {"total:resize": 8, "rate:resize": 60}: 8 concurrently, 60 starts per minute.
         cluster_limits = totals_of(limits)

@@ -1,4 +1,4 @@
-"""Finds the Kafka records of unfinished tasks by their *keys*, the integers that identify tasks.
+"""Finds the Kafka records of unfinished tasks by their keys.
 
 Kafka cannot look up a record by key, so the search scans each partition's *span*: the offsets from the committed one to
 the end. It starts with the partitions to which the keys are assigned today. It then scans the other partitions as time

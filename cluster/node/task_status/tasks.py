@@ -1,10 +1,9 @@
-"""Answers queries about the states and results of tasks, each of which is identified by its integer key.
+"""Answers queries about the states and results of tasks.
 
 No single place knows the state of every task, so `NodeTasks` combines these sources:
 
-1. The *ledger*, the state that Raft replicates, has the outcome of each finished task. The task's result or error is
-   stored in Kafka.
-2. For an unfinished task, the ledger may have a *claim*, which names the node that took the task to run it.
+1. The ledger has the outcome of each finished task. The task's result or error is stored in Kafka.
+2. For an unfinished task, the ledger may have a claim, which names the node that took the task to run it.
 3. First runs of at-least-once tasks usually have no claim. They are known only from the tasks in flight that each node
    reports.
 4. A task that is not running may be delayed. Its due time is looked up in the Kafka topics in which such tasks wait.

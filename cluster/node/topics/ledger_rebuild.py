@@ -1,8 +1,7 @@
 """Rebuilds a new or restored ledger from what Kafka still has, before the cluster reads its first task.
 
-The *ledger* (`KeyService`) is the state that Raft replicates. It issues the integer *keys* that identify tasks, and
-*marks* each finished task with its outcome. If it is lost while the Kafka topics survive, the cluster would issue old
-keys again and rerun finished tasks.
+The ledger issues keys and marks each finished task with its outcome. If it is lost while the Kafka topics survive, the
+cluster would issue old keys again and rerun finished tasks.
 
 The rebuild therefore reserves every key that appears in Kafka, and marks the tasks whose outcome it finds in:
 

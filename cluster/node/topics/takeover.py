@@ -1,7 +1,7 @@
 """Decides whether a cluster may take over Kafka topics that have been used before.
 
 An *owner record* in Kafka says which cluster uses the topics with a given prefix. A cluster's identity is stored in its
-*ledger*, the state that Raft replicates, so a cluster that has lost its ledger no longer matches the record.
+ledger, so a cluster that has lost its ledger no longer matches the record.
 
 A takeover is allowed in two cases:
 

@@ -4,7 +4,7 @@ Every node checks the topics' settings when it starts, and again after a topic w
 owner record current, counts the delayed tasks and deletes old dead-letter records.
 
 The leader is the Raft leader, as `KeyService` reports it. The *owner record* says which cluster and nodes use the
-topics. The *delay tiers* are the topics in which delayed tasks wait.
+topics.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Makes sure that the Kafka topics belong to this cluster before the node reads or changes them.
 
-Each cluster has a random *identity*, which is stored in its *ledger*, the state that Raft replicates (`KeyService`).
-The cluster writes that identity and the addresses of its nodes to a Kafka topic, the *owner topic*, as the *owner
-record*. Its running nodes also send a heartbeat through Kafka, which shows other clusters that the topics are in use.
+Each cluster has a random *identity*, which is stored in its ledger (`KeyService`). The cluster writes that identity and
+the addresses of its nodes to a Kafka topic, the *owner topic*, as the *owner record*. Its running nodes also send a
+heartbeat through Kafka, which shows other clusters that the topics are in use.
 
 If a starting node finds another identity in the owner record, `node/topics/takeover.py` tells two cases apart:
 

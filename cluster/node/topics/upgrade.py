@@ -1,8 +1,8 @@
 """Completes a rolling upgrade from version 0.1 or 0.2, by switching the cluster to the current Kafka topic layout.
 
 *Old* nodes, which run version 0.1 or 0.2, keep tasks in one topic per class of tasks: the *legacy topics*. Upgraded
-nodes read a single *task topic* instead. The *switch* from one layout to the other happens once. It is recorded in the
-*ledger*, the state that Raft replicates, which this node accesses through `KeyService`.
+nodes read a single *task topic* instead. The switch from one layout to the other happens once. It is recorded in the
+ledger.
 
 Until the switch, an upgraded node accepts submits but runs nothing, and can still be rolled back. The Raft leader
 switches as soon as every node is connected and upgraded. It waits for a disconnected node because that node might be

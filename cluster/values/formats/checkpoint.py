@@ -1,8 +1,8 @@
 """A checkpoint: the unfinished tasks of a partition, so that a new owner need not read its whole backlog again.
 
-The *owner* is the node that consumes the Kafka partition. It writes checkpoints into the partition itself, so they are
-truncated and deleted together with the records that they describe. The metadata of the committed offset points to the
-latest one. A checkpoint only says that certain offsets are finished, which stays true, so an outdated one is harmless.
+A partition's owner writes checkpoints into the partition itself, so they are truncated and deleted together with the
+records that they describe. The metadata of the committed offset points to the latest one. A checkpoint only says that
+certain offsets are finished, which stays true, so an outdated one is harmless.
 
 Layout of each record: `QC`, a version byte, then msgpack `[id, piece, pieces, bytes]`. The bytes of all pieces form the
 zlib-compressed msgpack array `[position, finished_bytes, [[queue, since_ms, record_bytes, offsets], ...]]`, where

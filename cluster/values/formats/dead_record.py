@@ -2,8 +2,8 @@
 
 A *dead record* is msgpack `[reason, original record, details]`; older ones have no details. A *settlement* is a msgpack
 map with the same Kafka key, written when an operator retries the task under a new key or discards it. It follows the
-dead record in the same partition, so both are replicated, retained and restored together. A dead task never runs
-again under the same key (its ID), so each key needs at most one settlement.
+dead record in the same partition, so both are replicated, retained and restored together. A dead task never runs again
+under the same key, so each key needs at most one settlement.
 """
 
 from __future__ import annotations

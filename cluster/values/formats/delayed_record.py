@@ -1,7 +1,7 @@
 """The encoding of a delayed task: two magic bytes, a version byte, then msgpack `[due_ms, queue, envelope]`.
 
-The *envelope* is the encoded task. When the task is due, it joins `queue`. There is one queue per priority: "high",
-"normal" and "low" (`PRIORITIES`), which a submit can choose, and "due" (`DUE`), which runs ahead of those three.
+When the task is due, it joins `queue`. There is one queue per priority: "high", "normal" and "low" (`PRIORITIES`),
+which a submit can choose, and "due" (`DUE`), which runs ahead of those three.
 
 Version 2 added the queue "due". Records for the other queues are still written as version 1.
 """
@@ -35,8 +35,8 @@ class Delayed(NamedTuple):
 def replacement_of(key: int, delayed: Delayed) -> str:
     """Return the idempotency key for a copy that replaces this record. `key` is the task's ID.
 
-    To run a task early, a node stores a copy that is due now, and confirms this idempotency key in the state that Raft
-    replicates. A node that reads the original record and finds the idempotency key confirmed drops the record.
+    To run a task early, a node stores a copy that is due now, and confirms this idempotency key in the ledger. A node
+    that reads the original record and finds the idempotency key confirmed drops the record.
     """
     return f"now:{key}:{delayed.due_ms}:{zlib.crc32(delayed.value)}"
 

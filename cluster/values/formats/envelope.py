@@ -12,7 +12,7 @@ the expiry time. A task with a duty is written as version 4, which older nodes r
 
 `arguments` stays encoded as a msgpack bin, so a node passes it to a worker without decoding user data.
 
-The record's Kafka key is the task's *key*, its integer ID.
+The record's Kafka key is the task's key.
 """
 
 from __future__ import annotations

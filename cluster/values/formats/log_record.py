@@ -1,8 +1,7 @@
 """The records of the task topic: a header that names the task's queue, followed by its envelope.
 
 Layout: `QL`, a version byte, the length of the queue's fields in two bytes, the fields of `QueueId` as a msgpack array,
-and the *envelope*, which is the encoded task (`envelope.py`). A *queue* is the tasks with the same handler, priority,
-lane (cost class), tenant and so on. All records of a queue start with the same bytes, so the node that consumes a
+and the envelope (`envelope.py`). All records of a queue start with the same bytes, so the node that consumes a
 partition can sort a backlog into queues without decoding it. The topic also holds checkpoints (`checkpoint.py`), which
 are not tasks.
 """

@@ -7,7 +7,6 @@ The records work like a compare-and-swap. Each has a field `after`, with the off
 writer saw. A record is valid only if no other valid record was written in between. So when two clusters take over at
 the same time, the first record wins, and all readers ignore the second.
 
-A cluster's *ledger* is the state that it replicates with Raft, which issues task keys (IDs) and records their outcomes.
 If the ledger is lost, the nodes start a new one. This counts as a new cluster, which takes over the topics.
 
 A record is a msgpack map. Version 0.2 wrote only `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.

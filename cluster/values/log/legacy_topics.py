@@ -3,8 +3,7 @@
 New clusters do not have them. In an upgraded cluster, nodes write to the lane topics until the cluster has switched
 to the task topic, and read all of these topics like the task topic for as long as they exist.
 
-A *lane* is a class of tasks with similar cost, such as `cpu-short`. A record of the parked topic is msgpack `[original
-topic, envelope]`, where the *envelope* is the encoded task. `QUEUES` lists all priorities.
+A record of the parked topic is msgpack `[original topic, envelope]`. `QUEUES` lists all priorities.
 """
 
 from __future__ import annotations

@@ -4,14 +4,12 @@ The *task log* is the Kafka topic of tasks. Each partition is read by one node, 
 an *assignment*. It ends when the node loses the partition, or *hands it over* gracefully to another node.
 
 The reader threads *scan* each owned partition, which means reading it in order up to its end. They send what they find
-as a `LogEvent` to the *flow thread*, which keeps a list of the unfinished tasks in memory and dispatches them. The
-events of one assignment are:
+as a `LogEvent` to the flow thread. The events of one assignment are:
 
     Opened, any number of Scanned, Leaving (only in a handover), Closed
 
 The flow thread sends back `Reread` to get records again, and `Progress` to have an offset committed. `Progress` may
-include a *checkpoint*: a list of the partition's unfinished offsets, which is written to the partition itself so that
-the next owner need not scan those records again.
+include a checkpoint, which is written to the partition itself so that the next owner need not scan those records again.
 """
 
 from __future__ import annotations

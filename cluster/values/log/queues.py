@@ -1,8 +1,7 @@
 """The identity of a queue, and what a node reports about the queues in its partitions.
 
 Queues are not Kafka topics: all of them share the task topic. A node sorts the unfinished tasks of the partitions that
-it owns into queues in memory. That structure is its *index*, from which its *dispatcher* picks the tasks to run. A
-*lane* is a class of tasks with similar cost.
+it owns into queues in memory. That structure is its index, from which its dispatcher picks the tasks to run.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class QueueId(NamedTuple):
             be dispatched.
         call: Normally None. If some node's version of the handler does not accept the tasks' arguments, this is their
             shape: the number of positional arguments and the names of the keyword arguments.
-        ordered: Whether the tasks have an *order key*. Tasks with the same order key run one at a time.
+        ordered: Whether the tasks have an order key.
     """
 
     handler: str

@@ -1,8 +1,7 @@
 """Kafka records as they are read and dispatched, and their positions.
 
 A node *dispatches* a record when it picks the task to run. The record is later *completed*, so that its offset may be
-committed, or *given back* to be dispatched again. A *loan* is a set of records that the node that owns their partition
-passes to a node with free workers. To *claim* a task is to get the exclusive right to run it from the Raft group.
+committed, or *given back* to be dispatched again.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ class Source(enum.Enum):
     """Where a dispatched record came from, and so where it is completed or given back."""
 
     INDEX = "index"  # this node's in-memory index of the unfinished tasks in the partitions that it owns
-    TIER = "tier"  # this node's partition of a tier, which is a topic for delayed tasks; the task is now due
+    TIER = "tier"  # this node's partition of a delay tier; the task is now due
     LOAN = "loan"  # another node's partition
 
 

@@ -17,7 +17,7 @@ import re
 
 from quorate.cluster.values.log.delay_tiers import TIERS_S
 
-LANES = ("cpu-short", "cpu-long", "io-short", "io-long")  # a lane is a class of tasks with similar cost
+LANES = ("cpu-short", "cpu-long", "io-short", "io-long")
 PRIORITIES = ("high", "normal", "low")  # the priorities that a caller can give a task
 DUE = "due"  # the priority of delayed tasks that run as soon as they are due
 QUEUES = (DUE, *PRIORITIES)  # all priorities, highest first

@@ -1,8 +1,4 @@
-"""The results of operator calls about tasks whose side effect may be missing or may have happened twice.
-
-Before a node runs an exactly-once task, it *claims* the task for its *session*, the period in which it holds a lease
-from the Raft group. If a run is interrupted, the handler's *check* is asked whether the task's effect happened.
-"""
+"""The results of operator calls about tasks whose side effect may be missing or may have happened twice."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The results of operator calls about the loaded handlers and their runs.
-
-A *handler* is a task function, and a *runner* is a worker process that runs handlers for a node.
-"""
+"""The results of operator calls about the loaded handlers and their runs."""
 
 from __future__ import annotations
 

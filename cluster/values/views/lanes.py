@@ -1,8 +1,4 @@
-"""The results of operator calls about lanes, labels and limits.
-
-A *lane* is one of four classes of tasks with similar cost, such as `cpu-short`. A *label* is the lane that a node has
-chosen for a handler by measuring its runs. A *runner* is a worker process, and a *slot* the capacity to run one task.
-"""
+"""The results of operator calls about lanes, labels and limits."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""The results of operator calls about nodes and their machines.
-
-The *ledger* is the state that the nodes replicate with Raft; it issues task keys (IDs) and records which are
-*executed*, meaning that their tasks have finished. A *peer address* is a node's Raft address. A *lane* is one of four
-classes of tasks with similar cost.
-"""
+"""The results of operator calls about nodes and their machines."""
 
 from __future__ import annotations
 
