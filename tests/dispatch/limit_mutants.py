@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.node.dispatch.limiting import Limiting
+from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.node_state import LiveNodeState
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.permits import permits_table, waiters
@@ -28,8 +29,9 @@ def _note_the_time(self: Account, now: float, now_ms: int, send: Any = Account.n
     return send(self, now, now_ms)
 
 
-def _ignore_pauses(self: Limiting, queue: Any, wanted: int, *time: Any, allow: Any = Limiting.allow) -> int:
-    return wanted if queue.tenant == limits.HELD_TENANT else allow(self, queue, wanted, *time)
+def _forget_paused_tenants(self: TaskQueues, refresh: Any = TaskQueues._refresh_rules) -> None:
+    refresh(self)
+    self._rules = replace(self._rules, paused_tenants=())
 
 
 EXCEEDED, LATE = "limit exceeded", "started late"
@@ -53,7 +55,7 @@ LIMIT_MUTANTS = {
     "a-tenant-is-never-paused": Mutant(
         [
             (LiveNodeState, "is_paused", lambda self, queue: queue.handler in self.rules.paused),
-            (Limiting, "allow", _ignore_pauses),
+            (TaskQueues, "_refresh_rules", _forget_paused_tenants),
         ],
         "stopped tenant",
         limits.sharing,

@@ -34,13 +34,17 @@ class LimitChecker:
     def __init__(self, world: World) -> None:
         self._world = world
         self._starts: list[Start] = []
+        self._latest: dict[tuple[int, Node], Start] = {}
 
     def violation(self, node: Node, key: int) -> str:
         """Record a start, and return the limit that it exceeds, or ""."""
         world = self._world
-        start = Start(world.now, node.name, world.submits[key])
+        task = world.submits[key]
+        if key > len(world.submits):  # a debounced task has the tenant of its last submit
+            task = task._replace(tenant=node.flow.origin(key).queue.tenant)
+        start = self._latest[key, node] = Start(world.now, node.name, task)
         self._starts.append(start)
-        running = [Start(world.now, run.node.name, world.submits[run.key]) for run in world.invariants.runs]
+        running = [self._latest[run.key, run.node] for run in world.invariants.runs]
         for limit in self._limits(start.task):
             recent = (each for each in self._starts if each.at_s > world.now - limit.period_s)
             counted = [each.task for each in (recent if limit.per else running) if self._shares(limit, start, each)]

@@ -33,6 +33,7 @@ LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
 LOWER_SHARE = 1 / 8  # the worker time that a waiting lower priority earns per second that a higher one uses
 QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors are considered again
 RECHECKS_MAX = 64  # candidates that were set aside, per round
+DEFERRED = -1  # returned by `take`: the queue must wait, and the caller will start one of its tasks by itself
 
 
 @dataclass(slots=True)
@@ -153,10 +154,6 @@ class Dispatcher:
         if tenants is not None and queue.tenant in tenants.used_s:
             tenants.used_s[queue.tenant] += extra_s
 
-    def charge(self, queue: QueueId, work_s: float) -> None:
-        """Charge a tenant for a task that was taken outside of `run`."""
-        self._tenants.setdefault((queue.handler, queue.priority), _WorkerTime()).charge(queue.tenant, work_s)
-
     def run(self, slots: Slots, may_run: Callable[[QueueId], bool], take: Callable[[QueueId, int], int]) -> None:
         """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many.
 
@@ -261,17 +258,19 @@ class Dispatcher:
             wanted = min(wanted, max(1, int(quantum_s / mean_s)))
         taken = take(queue, wanted)
         del self._queued[queue]
-        if not taken:
+        if taken in (0, DEFERRED):
             self._remove_first_queue(line)
+        if not taken:
             return
-        self._queued[queue] = None
-        own_queues.rotate(-1)
-        slots.reserve(queue.handler, queue.kind, taken)
-        # Charge the tenant and the handler, and move the tenant to its new position in the heap.
-        work_s = taken * mean_s
+        work_s = mean_s if taken == DEFERRED else taken * mean_s
         candidate.tenants.charge(queue.tenant, work_s)
-        heapreplace(candidate.heap, (candidate.tenants.start_s(queue.tenant), next(self._tie_breakers), queue.tenant))
         line.handlers.charge(queue.handler, work_s)
+        if taken != DEFERRED:
+            self._queued[queue] = None
+            own_queues.rotate(-1)
+            slots.reserve(queue.handler, queue.kind, taken)
+            start_s = candidate.tenants.start_s(queue.tenant)
+            heapreplace(candidate.heap, (start_s, next(self._tie_breakers), queue.tenant))
         # This priority spends the time that it has earned, and each lower one that is waiting earns a share.
         group.owed_s[line.level] = max(0.0, group.owed_s[line.level] - work_s)
         for level in levels:

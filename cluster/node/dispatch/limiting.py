@@ -25,7 +25,7 @@ from quorate.cluster.node.permits.needs import Need, needs_of
 from quorate.cluster.node.permits.permits_table import count_fitting
 from quorate.cluster.node.permits.waiters import Waiter, Waiters
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.envelope import decode_envelope, keys_or_zeros
 from quorate.cluster.values.log.queues import PAUSED_TENANT, LimitedCount, QueueId
 from quorate.cluster.values.log.records import RawRecords
 from quorate.cluster.values.task import COST_MAX
@@ -81,12 +81,13 @@ class Limiting:
         blocking, parked = self.waiters.blocking, self._parked_tasks
         return Counter({name: 1 if name[0] in blocking else max(1, n - parked[name]) for name, n in waiting.items()})
 
+    def pause(self, queue: QueueId) -> None:
+        """Hold back the queue of a paused tenant. It appears in `woken` when the tenant is resumed."""
+        self._paused[queue] = None
+        self._index.note_turn(queue)
+
     def allow(self, queue: QueueId, wanted: int, now: float, wall_ms: int) -> int:
         """Return how many tasks to take from a queue. If none, it appears in `woken` when that changes."""
-        if queue.tenant in self._node.rules.paused_tenants:
-            self._paused[queue] = None
-            self._index.note_turn(queue)
-            return 0
         if not self.applies_to(queue):
             return wanted
         if (waiter := self.waiters.of(queue)) is not self._served:
@@ -113,7 +114,7 @@ class Limiting:
         is_next = self.waiters.blocking.get(queue.handler, waiter) is waiter and (waiter is None or waiter.has_turn)
         if not is_next:  # only a loan can arrive out of turn
             return 0
-        count = _count_distinct(records.keys)  # a key has one permit at a time
+        count = _count_distinct(keys_or_zeros(records.keys))  # a key has one permit at a time
         is_weighted = any(need.limit.weighted for need in needs)
         costs = list(map(_cost, records.values[:count])) if is_weighted else [1] * count
         self._mean_costs[queue.handler] = sum(costs) // count
@@ -218,9 +219,9 @@ def _cost(value: bytes) -> int:
     return 1
 
 
-def _count_distinct(keys: Sequence[bytes]) -> int:
+def _count_distinct(keys: Sequence[int]) -> int:
     """Return the length of the longest prefix without a repeated key."""
-    seen: set[bytes] = set()
+    seen: set[int] = set()
     for key in keys:
         if key in seen:
             break

@@ -32,7 +32,7 @@ from typing import assert_never
 
 from quorate.cluster.node.dispatch import loan_messages as loans
 from quorate.cluster.node.dispatch.borrower import Borrower
-from quorate.cluster.node.dispatch.dispatcher import Dispatcher
+from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.filling import Filling
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.index import Index
@@ -354,12 +354,17 @@ class TaskQueues:
         return (self._bytes_left - held_bytes + 1) // 2
 
     def _take(self, queue: QueueId, count: int) -> int:
-        """Start or ask to borrow up to `count` tasks of a queue. Return how many, or 0 if it has none for now."""
+        """Start or ask to borrow up to `count` tasks of a queue. Return how many, 0 or `DEFERRED`."""
+        limiting = self._limiting
+        if queue.tenant in self._rules.paused_tenants:
+            limiting.pause(queue)
+            return 0
+        earlier_waiter = limiting.waiters.of(queue)
         count = self._filling.allow(queue, count, self._now, self._wall_ms)
-        count = count and self._limiting.allow(queue, count, self._now, self._wall_ms)
+        count = count and limiting.allow(queue, count, self._now, self._wall_ms)
         taken = count and self._take_or_borrow(queue, count)
         self._filling.took(queue, taken)
-        return taken
+        return DEFERRED if not (taken or earlier_waiter) and limiting.waiters.of(queue) else taken
 
     def _take_in_turn(self, slots: Slots, queue: QueueId) -> bool | None:
         """Take the task for which a limit has become available. See `Limiting.serve`."""
@@ -369,7 +374,6 @@ class TaskQueues:
         if not (self._may_run(queue) and self._take(queue, 1)):
             return False
         slots.reserve(handler, kind, 1)
-        self._dispatcher.charge(queue, slots.mean_s(handler, kind))
         return True
 
     def _take_or_borrow(self, queue: QueueId, count: int) -> int:

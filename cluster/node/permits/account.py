@@ -104,6 +104,8 @@ class Account:
         self._takes.append(take)
         for need in take.needs:
             self._unconfirmed[need.subject] += sum(map(need.units, take.costs))
+            if need.subject in self._updates:  # an unsent place could arrive after the take that must remove it
+                self._updates[need.subject].places.pop(take.waiter, None)
 
     def release(self, subject: str, units: int, expiry_ms: int = 0) -> None:
         """Stop holding units. With `expiry_ms` they are spent, and otherwise free."""

@@ -25,7 +25,8 @@ from quorate.cluster.node.permits.permits_table import EVERYTHING
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor.handlers.limit import TENANT
 
-PATIENCE_S, PATIENCE_MAX_S = 0.25, 60.0
+PATIENCE_S, PATIENCE_MAX_S = 0.25, 2 * 86_400.0
+SLOT_PATIENCE_MAX_S = 60.0  # another node may have a free slot, so one that has none must not hold up the line for long
 FULL_TABLE_POLL_S = 1.0
 
 
@@ -148,7 +149,8 @@ class Waiters:
 
     def _examine(self, waiter: Waiter, now: float, now_ms: int) -> None:
         if now >= waiter.patient_until_s:
-            waiter.patience_s = min(2 * waiter.patience_s, PATIENCE_MAX_S)
+            longest_s = max(SLOT_PATIENCE_MAX_S, waiter.patience_s) if waiter.has_turn else PATIENCE_MAX_S
+            waiter.patience_s = min(2 * waiter.patience_s, longest_s)
             if waiter.has_turn:
                 self._missed[waiter.queue] = waiter.number, waiter.patience_s
                 self.end(waiter)
@@ -157,7 +159,8 @@ class Waiters:
             waiter.patient_until_s = math.inf
         turn_s = math.inf if waiter.has_turn else self._turn_s(waiter, now, now_ms)
         if turn_s <= now:
-            waiter.has_turn, waiter.patient_until_s, turn_s = True, now + waiter.patience_s, math.inf
+            waiter.has_turn, turn_s = True, math.inf
+            waiter.patient_until_s = now + min(waiter.patience_s, SLOT_PATIENCE_MAX_S)
             self.ready.setdefault(waiter.queue.handler, {})[waiter] = None
         if (due_s := min(turn_s, waiter.patient_until_s)) < waiter.due_s:
             waiter.due_s = due_s

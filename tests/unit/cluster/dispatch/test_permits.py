@@ -16,8 +16,12 @@ from quorate.cluster.node.dispatch.instructions import Deliver, RequestPermits
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.permits import permits_table
+from quorate.cluster.node.permits.account import Account, Take
+from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.permits.permits_table import OPCODE, PermitsTable
 from quorate.cluster.node.permits.usage import WINDOW_SLOTS, Usage, expiry_of
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
+from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Handler, Task
 from quorate.executor.remote_workers import wire
@@ -179,7 +183,7 @@ def test_a_window_counts_what_a_list_of_all_starts_counts_and_stays_small(starts
 def granted(node: OneNode, slots: int) -> list[Deliver]:
     """Dispatch once, and answer the node's commands from its own table."""
     found, ledger = node.dispatch(slots), Ledger(node.state.permits.account.table)
-    while requests := only(RequestPermits, node.queues.turn(*node.time, is_connected=True)):
+    while requests := only(RequestPermits, node.answer_rereads(node.queues.turn(*node.time, is_connected=True))):
         [(number, command)] = requests
         assert len(msgpack.packb(command)) < 50_000
         found += node.queues.permits_answered(number, ledger.apply(command), node.now)
@@ -236,3 +240,43 @@ def test_the_requests_of_many_tenants_are_split_into_commands_that_the_ledger_ac
     for tenant in range(300):
         node.submit(A._replace(tenant=f"t{tenant}"), 2)
     assert len(granted(node, 1000)) == 300
+
+
+@pytest.mark.parametrize("concurrency", [1, 4, 8])
+def test_the_priorities_share_a_full_limit_as_they_share_the_workers(concurrency: int) -> None:
+    node = limited_node(Limit("pool", concurrency=concurrency))
+    for priority in ("high", "low"):
+        node.submit(A._replace(priority=priority), 400)
+    running, started = [], Counter()
+    for _ in range(300):
+        for records in (each.records for each in granted(node, 20)):
+            running += [(records.origin, [offset]) for offset in records.offsets]
+            started[records.origin.queue.priority] += len(records.offsets)
+        if running:
+            node.queues.complete(*running.pop(0))
+    assert 0.08 < started["low"] / started.total() < 0.15
+
+
+def test_a_take_leaves_no_place_behind_even_if_it_is_sent_before_that_place() -> None:
+    ledger = Ledger()
+    account, [need] = Account(ledger.table), needs_of("a", "", [TOKENS], OperatorRules(), "")
+    account.open(1)
+    for number in range(1000):
+        account.set_place(f"0:other/{number}", number + 2, 1)
+    account.set_place(need.subject, 1, 5)
+    account.request(Take(None, [5], [need], waiter=1))
+    while sent := account.next_command(0.0, NOW_MS):
+        account.answered(sent[0], ledger.apply(sent[1]), 0.0)
+    assert ledger.table.usage(need.subject)[:3] == ({1: 5}, (), {})
+
+
+def test_records_with_invalid_keys_return_their_units() -> None:
+    node = limited_node(Limit("pool", concurrency=5))
+    value = header_of(A) + encode_envelope(Envelope(handler="a", arguments=b"", submitted_ms=0))
+    node.append([(b"one", value), (b"other", value)])
+    for _ in range(10):
+        for delivered in granted(node, 5):
+            node.queues.complete(delivered.records.origin, delivered.records.offsets)
+        node.now += 1
+    assert node.queues.open_offsets("", "") == {}
+    assert (len(node.state.permits), node.state.permits.account.table.sessions()) == (0, [])
