@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.cluster.node.dispatch import filling, lender, order_confirmation, upkeep
+from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Copy, Instruction
 from quorate.cluster.node.dispatch.ordering import Ordering
@@ -30,7 +31,7 @@ from tests.dispatch.mutant import Mutant
 from tests.dispatch.scenario import Scenario
 
 _visit, _events, _take, _checkpoint = Sweep.visit, RecordClassifier.events, Index.take, Partition._checkpoint
-_admit, _head, _assign = TaskQueues._admit, Ordering._head, Scanner.assign
+_admit, _head, _assign = Delivery.admit, Ordering._head, Scanner.assign
 
 
 def _borrowing(seed: int) -> Scenario:
@@ -88,7 +89,7 @@ def _oldest_waiting(self: Partition) -> int:
     return min((line.open.min() for line in self.subqueues.values() if line.waiting), default=self.position)
 
 
-def _forget_lent_keys(self: TaskQueues, records: RawRecords, *, is_lending: bool) -> Any:
+def _forget_lent_keys(self: Delivery, records: RawRecords, *, is_lending: bool) -> Any:
     keys, self._lender.keys = self._lender.keys, type(self._lender.keys)()
     try:
         return _admit(self, records, is_lending=is_lending)
@@ -96,7 +97,7 @@ def _forget_lent_keys(self: TaskQueues, records: RawRecords, *, is_lending: bool
         self._lender.keys = keys
 
 
-def _lend_running_keys(self: TaskQueues, records: RawRecords, *, is_lending: bool) -> Any:
+def _lend_running_keys(self: Delivery, records: RawRecords, *, is_lending: bool) -> Any:
     return _admit(self, records, is_lending=False)
 
 
@@ -142,9 +143,9 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         (upkeep.Upkeep, "_may_hand_over", lambda *_: True), TWICE, scenario.contended
     ),
     "handover-ignores-loans": Mutant((lender.Lender, "keys_from", lambda *_: []), TWICE, scenario.lending_at_handover),
-    "second-record-of-a-lent-key-starts": Mutant((TaskQueues, "_admit", _forget_lent_keys), TWICE, scenario.lending),
+    "second-record-of-a-lent-key-starts": Mutant((Delivery, "admit", _forget_lent_keys), TWICE, scenario.lending),
     "second-record-of-a-running-key-is-lent": Mutant(
-        (TaskQueues, "_admit", _lend_running_keys), TWICE, scenario.contended
+        (Delivery, "admit", _lend_running_keys), TWICE, scenario.contended
     ),
     "loan-completes-before-the-replica-knows": Mutant(
         (lender, "unrecorded", lambda *_: set()), TWICE, scenario.lending

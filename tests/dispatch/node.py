@@ -109,7 +109,7 @@ class Node:
         parts = {
             "tasks": len(tasks) or tasks.life.held_bytes or tasks._driver.starting,
             "executor": len(self.workers),
-            "in flight": queues._in_flight,
+            "in flight": queues._delivery.in_flight,
             "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,

@@ -44,7 +44,7 @@ class Hook:
 
 
 QUEUES: Final = "quorate.cluster.node.dispatch.task_queues:TaskQueues"
-READ: Final = f"{QUEUES}._admit"  # called on the owner, and on a borrower too
+READ: Final = "quorate.cluster.node.dispatch.delivery:Delivery.admit"  # called on the owner, and on a borrower too
 
 
 def places_read(marked: Marked, _flow: Any, records: Any) -> Iterable[RecordPosition]:

@@ -92,6 +92,10 @@ class Lender:
         """Whether finished tasks are waiting for `settle` to remove them from the index."""
         return any(open_loan.finished for open_loan in self._loans.values())
 
+    def is_busy(self, key: int) -> bool:
+        """Return whether the task is in flight on this node or lent to another."""
+        return key in self._node.in_flight or key in self.keys
+
     def has_lent(self, peer: str, number: int) -> bool:
         return (peer, number) in self._loans
 

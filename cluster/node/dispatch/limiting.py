@@ -72,7 +72,10 @@ class Limiting:
         """Return whether the dispatcher must skip the queue's handler."""
         if queue.handler in self.waiters.blocking:
             return True
-        return self.applies_to(queue) and not (self.account.session and self._node.may_use_permits())
+        return self.applies_to(queue) and not self._may_use_ledger()
+
+    def _may_use_ledger(self) -> bool:
+        return bool(self.account.session) and self._node.may_use_permits()
 
     def startable(self, waiting: Counter[tuple[str, str]]) -> Counter[tuple[str, str]]:
         """Reduce counts of waiting tasks to those that more workers would start, but keep each above 0."""
@@ -88,7 +91,7 @@ class Limiting:
 
     def allow(self, queue: QueueId, wanted: int, now: float, wall_ms: int) -> int:
         """Return how many tasks to take from a queue. If none, it appears in `woken` when that changes."""
-        if not self.applies_to(queue):
+        if not (self.applies_to(queue) and self._may_use_ledger()):
             return wanted
         if (waiter := self.waiters.of(queue)) is not self._served:
             assert waiter is not None, "only the queue of a waiter is served"
@@ -112,7 +115,7 @@ class Limiting:
         queue = records.origin.queue
         waiter, needs = self.waiters.of(queue), self.needs(queue)
         is_next = self.waiters.blocking.get(queue.handler, waiter) is waiter and (waiter is None or waiter.has_turn)
-        if not is_next:  # only a loan can arrive out of turn
+        if not (is_next and self._may_use_ledger()):  # a loan may have been asked for before the limit was full or set
             return 0
         count = _count_distinct(keys_or_zeros(records.keys))  # a key has one permit at a time
         is_weighted = any(need.limit.weighted for need in needs)

@@ -11,15 +11,7 @@ again.
 Tasks also arrive from two other sources. Delayed tasks come from a delay topic when they are due. And a node with free
 workers can ask another node for some of its waiting tasks, which it receives as a *loan*.
 
-One task can reach several nodes, or be stored in several records. Before a record is delivered or lent, `_admit`
-therefore looks up the task's key (its ID) in the *ledger*, the state that Raft replicates:
-
-- If the task has already finished, the record is completed without running.
-- If the task is running elsewhere or awaits an operator's decision, the record is held outside its queue. The counters
-  call such a record "parked".
-- Otherwise the record is admitted.
-
-A task with named limits must get a permit from the ledger before that (`limiting.py`).
+Before a record is delivered or lent, `delivery.py` checks it against the ledger and obtains its permit.
 """
 
 from __future__ import annotations
@@ -32,13 +24,13 @@ from typing import assert_never
 
 from quorate.cluster.node.dispatch import loan_messages as loans
 from quorate.cluster.node.dispatch.borrower import Borrower
+from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.filling import Filling
-from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
+from quorate.cluster.node.dispatch.held import HeldRecords
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
-    Deliver,
     Discard,
     Instruction,
     Ledger,
@@ -56,13 +48,10 @@ from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
 from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.dispatch.upkeep import Upkeep
-from quorate.cluster.node.permits.account import Take
 from quorate.cluster.values.formats.envelope import keys_or_zeros
-from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
-from quorate.consensus import Claim
 
 # A task is in flight from its delivery, or the request to borrow it, until it is completed or given back.
 HANDLER_IN_FLIGHT_MAX = 20_000
@@ -97,7 +86,7 @@ class TaskQueues:
         self._ledger, self._node = ledger, node
         self._index = Index(cache_bytes)
         self._dispatcher = Dispatcher()
-        self._held = HeldRecords(ledger)  # the records that `_admit` holds outside their queue
+        self._held = HeldRecords(ledger)  # the records that are held outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
         self._filling = Filling(self._index, self._borrower, node)  # the batches that wait for more tasks
         self._limiting = Limiting(self._index, self._borrower, ledger, node)  # the queues that wait for a limit
@@ -106,25 +95,27 @@ class TaskQueues:
         self._ordering = Ordering(self._index, ledger, node.orders)
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
         # others to the end of their partition so that the committed offset can advance.
-        self._sweep = Sweep(self._index, self._ordering, ledger, node, self._is_busy)
+        self._sweep = Sweep(self._index, self._ordering, ledger, node, self._lender.is_busy)
         # Plans the reads from Kafka by offset: for the cache, the sweep, and loans that arrive without bodies.
         self._rereads = Rereads(self._index, self._sweep)
         # Reports the offsets to commit, hands partitions over, and builds `summary`.
         self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
+        self._delivery = Delivery(
+            self._index, self._held, self._borrower, self._lender, self._limiting, self._sweep, ledger, node
+        )
+        self._out = self._delivery.out
         self.summary = IndexSummary()
         self.counters = self._sweep.counters
         self.open_offsets = self._index.open_offsets
         self._rules = node.rules  # the operators' pauses, purges, renames and limits
-        self._session = ledger.session  # the node's leased membership in the ledger
+        self._session = ledger.session
         self._next_review_s = 0.0
-        self._in_flight: Counter[str] = Counter()  # by handler
-        self._out: list[Instruction] = []
         self._now, self._wall_ms = 0.0, 0
         self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
         self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
 
     def waiting(self) -> Counter[tuple[str, str]]:
-        """Return how many tasks wait here or could be borrowed, by handler and *kind*, a category of its tasks."""
+        """Return how many tasks wait here or could be borrowed, by handler and kind."""
         return self._limiting.startable(self._index.waiting + self._borrower.offered())
 
     @property
@@ -158,8 +149,8 @@ class TaskQueues:
     ) -> list[Instruction]:
         """Handle an event from Kafka. `is_connected` says whether the local replica of the ledger is current.
 
-        An *assignment* is one period of owning a partition. When it is about to end (`Leaving`) or has ended
-        (`Closed`), `Revoke` tells the caller not to start the tasks that were delivered from that partition.
+        When an assignment is about to end (`Leaving`) or has ended (`Closed`), `Revoke` tells the caller not to start
+        the tasks that were delivered from that partition.
         """
         self._now, self._wall_ms = now, wall_ms
         match event:
@@ -200,7 +191,7 @@ class TaskQueues:
         return self._take_instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
-        """Start as many due tasks from a delay topic (a *tier*) as the free slots allow.
+        """Start as many due tasks from a delay tier as the free slots allow.
 
         The others are returned in a `TierResult`, and go to the task topic.
         """
@@ -211,29 +202,29 @@ class TaskQueues:
         if records.offsets[count:]:
             self._out.append(TierResult(records.origin, records.offsets[count:], is_finished=False))
         if count:
-            self._start(records.only(range(min(count, len(records.offsets)))))
+            self._delivery.start(records.only(range(min(count, len(records.offsets)))), self._now, self._wall_ms)
         return self._take_instructions()
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are finished."""
-        self._leave_flight(origin, offsets)
-        self._settle(origin, offsets, is_finished=True)
+        self._delivery.leave_flight(origin, offsets)
+        self._delivery.settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
             self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
         return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are to be dispatched again."""
-        self._leave_flight(origin, offsets)
+        self._delivery.leave_flight(origin, offsets)
         self.counters["parked_again"] += len(offsets)
-        self._settle(origin, offsets, is_finished=False)
+        self._delivery.settle(origin, offsets, is_finished=False)
         return self._take_instructions()
 
     def permits_answered(self, number: int, granted: Sequence[int] | None, now: float) -> list[Instruction]:
         """Handle the answer to a `RequestPermits`, or None if it has failed."""
         self._now = now
         for take, count in self._limiting.account.answered(number, granted, now):
-            self._start_granted(take, count)
+            self._delivery.start_granted(take, count, now, may_run=self._may_run(take.records.origin.queue))
         return self._take_instructions()
 
     def needs_copy(self, copy: Copy, position: int) -> bool:
@@ -277,7 +268,8 @@ class TaskQueues:
         self._wake()
         self._dispatcher.run(slots, self._may_dispatch, self._take)
         # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
-        if (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting and self._in_flight[""] < UNREADABLE_BATCH:
+        has_unreadable = (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting
+        if has_unreadable and self._delivery.in_flight[UNREADABLE.handler] < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
         return self._take_instructions()
 
@@ -289,7 +281,7 @@ class TaskQueues:
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
         self._refresh_rules()
-        finished, unblocked = self._held.poll(self._is_busy, now)
+        finished, unblocked = self._held.poll(self._lender.is_busy, now)
         for origin, offset in finished:
             self._index.complete(origin, [offset])
         for origin, offset in unblocked:
@@ -299,14 +291,15 @@ class TaskQueues:
         self._filling.poll(now)
         self._limiting.waiters.poll(now, wall_ms)
         for ask in self._borrower.expire(now):
-            self._count_in_flight(ask.queue, -ask.tasks)
+            self._delivery.count_in_flight(ask.queue, -ask.tasks)
         self._lender.settle(now)
         if now >= self._next_review_s:
             self._review_queues(is_connected=is_connected)
         if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
             out.append(RequestPermits(*request))
         out += self._upkeep.progress(now)
-        out += self._rereads.plan(now, may_sweep=is_connected and self._in_flight.total() < HANDLER_IN_FLIGHT_MAX)
+        may_sweep = is_connected and self._delivery.in_flight.total() < HANDLER_IN_FLIGHT_MAX
+        out += self._rereads.plan(now, may_sweep=may_sweep)
         out += self._borrower.report(now)
         out += self._lender.offer(now, may_lend=is_connected)
         return self._take_instructions()
@@ -316,7 +309,7 @@ class TaskQueues:
             self._rules, self._next_review_s = self._node.rules, self._now
         if (session := self._ledger.session or 0) != self._limiting.account.session:
             for take in self._limiting.open_session(session):
-                self._put_back(take.records, 0)
+                self._delivery.put_back(take.records, 0, self._now)
 
     def _review_queues(self, *, is_connected: bool) -> None:
         """Remove empty queues from the dispatcher, plan the sweeps and update `summary`."""
@@ -340,7 +333,7 @@ class TaskQueues:
             woken.clear()
 
     def _may_run(self, queue: QueueId) -> bool:
-        is_below_limit = self._in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
+        is_below_limit = self._delivery.in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
         return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
 
     def _may_dispatch(self, queue: QueueId) -> bool:
@@ -382,7 +375,7 @@ class TaskQueues:
             return taken
         if (request := self._borrower.ask(queue, count, self._now)) is not None:
             taken, message = request
-            self._count_in_flight(queue, taken)
+            self._delivery.count_in_flight(queue, taken)
             self._out.append(message)
         return taken
 
@@ -397,123 +390,17 @@ class TaskQueues:
         size = sum(map(len, records.values))
         self._bytes_left -= size
         self._bytes_taken[queue.handler] = self._bytes_taken.get(queue.handler, 0) + size
-        started = self._start(records)
+        started = self._delivery.start(records, self._now, self._wall_ms)
         if not started and self._index.waiting_in(queue):
             self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
         return started
-
-    def _start(self, records: RawRecords) -> int:
-        """Deliver records or request their permits. Return for how many that was possible."""
-        if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
-            return len(self._deliver(records, must_claim=False))
-        count = self._limiting.request(records, self._now, self._wall_ms)
-        self._put_back(records, count)
-        return count
-
-    def _start_granted(self, take: Take, granted: int) -> None:
-        """Deliver the first `granted` tasks of a request with their permits, and refund those that cannot start."""
-        records, origin, permits = take.records, take.records.origin, self._node.permits
-        partition = self._index.partitions.get(origin.assignment)
-        is_ours = origin.source is Source.LOAN or (partition is not None and not partition.is_leaving)
-        count = granted if is_ours and self._may_run(origin.queue) else 0
-        self._put_back(records, count)
-        keys = keys_or_zeros(records.keys[:count])
-        busy = {at for at, key in enumerate(keys) if key in self._node.in_flight or key in permits}
-        self._hold(origin, [(keys[at], records.offsets[at]) for at in sorted(busy)])
-        free = records.only([at for at in range(count) if at not in busy])
-        delivered = set(self._deliver(free, must_claim=any(not need.limit.per for need in take.needs)))
-        for at, offset in enumerate(records.offsets[:granted]):
-            if offset in delivered:
-                permits.issue(origin, offset, keys[at], take.costs[at], take.needs)
-            else:
-                permits.refund(take.costs[at], take.needs)
-
-    def _put_back(self, records: RawRecords, first: int) -> None:
-        """Let the records from position `first` on wait again, in the index or on the node that lent them."""
-        origin, offsets = records.origin, records.offsets[first:]
-        if origin.source is not Source.INDEX:
-            self._settle(origin, offsets, is_finished=False)
-        elif offsets:
-            group = RecordGroup(origin.queue, offsets, records.keys[first:], records.values[first:])
-            self._index.restore(origin, group, self._now)
-
-    def _deliver(self, records: RawRecords, *, must_claim: bool) -> Sequence[int]:
-        """Deliver the records that pass `_admit`, and return their offsets.
-
-        If a task that must run in order or under a concurrency limit kept running on a node that was cut off, another
-        node could start the next one too early. So it is *claimed*, and a node stops its claimed tasks if it loses its
-        lease.
-        """
-        records, _, claims = self._admit(records, is_lending=False)
-        queue = records.origin.queue
-        if records.offsets:
-            if must_claim or queue.ordered:
-                records = records._replace(must_claim=True)
-            self._count_in_flight(queue, len(records.offsets))
-            self._out.append(Deliver(records, claims))
-        return records.offsets
-
-    def _admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
-        """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims.
-
-        A claim gives one node the sole right to run a task. A key is *executed* once its task has finished.
-        """
-        origin, keys = records.origin, keys_or_zeros(records.keys)
-        claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
-        executed = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
-        # Hold the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
-        to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
-        # Hold the tasks that are out on loan. When lending, also hold those that are in flight here.
-        if is_lending or self._lender.keys:
-            to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
-        # Hold the sweep's copy of a record while the original is still in flight or on loan.
-        if self._sweep.copied_busy:
-            to_hold.update(filter(self._is_busy, self._sweep.copied_busy.intersection(keys)))
-        if to_hold or any(executed):
-            rows = list(zip(keys, records.offsets, executed, strict=True))
-            self._settle(origin, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
-            self._hold(
-                origin, [(key, offset) for key, offset, is_executed in rows if key in to_hold and not is_executed]
-            )
-            positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in to_hold]
-            records, keys = records.only(positions), [keys[at] for at in positions]
-        if (
-            records.suspect_below
-            and origin.source is Source.INDEX
-            and (subqueue := self._index.subqueue(origin)) is not None
-        ):
-            # The partition's previous owner died, and may have been running the first tasks of each queue. These
-            # *suspects* must be claimed. Count them down, so that the tasks after them can run without a claim.
-            subqueue.suspects -= len(keys)
-        return records, keys, claims
-
-    def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
-        """Hold `(key, offset)` pairs outside their queue. Borrowed and delayed records return to their source."""
-        if origin.source is not Source.INDEX:
-            self._settle(origin, [offset for _, offset in rows], is_finished=False)
-            return
-        self.counters["parked"] += len(rows)
-        for key, offset in rows:
-            self._held.add(origin, key, offset)
-
-    def _settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
-        """Report finished or returned records to their source: the index, the lending node or a delay topic."""
-        if not offsets:
-            return
-        match origin.source:
-            case Source.INDEX:
-                (self._index.complete if is_finished else self._index.give_back)(origin, offsets)
-            case Source.LOAN:
-                self._borrower.settle(origin, offsets, is_finished=is_finished)
-            case Source.TIER:
-                self._out.append(TierResult(origin, offsets, is_finished, was_dispatched=True))
 
     def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool) -> None:
         count = min(ask.tasks, LOAN_TASKS_MAX)
         keys: Sequence[int] = ()
         records = self._ordering.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
         if records is not None:
-            records, keys, _ = self._admit(records, is_lending=True)
+            records, keys, _ = self._delivery.admit(records, is_lending=True)
             self.counters["passed_on"] += len(keys)
         self._out.append(self._lender.lend(peer, ask, records, keys, self._now))
 
@@ -531,14 +418,14 @@ class TaskQueues:
             stored_s=stored_s,
         )
         if ask is not None:
-            self._count_in_flight(ask.queue, -ask.tasks)
+            self._delivery.count_in_flight(ask.queue, -ask.tasks)
             self._filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
         if ask is None or not self._may_run(ask.queue):
-            self._settle(origin, loan.offsets, is_finished=False)
+            self._delivery.settle(origin, loan.offsets, is_finished=False)
         elif loan.values:
-            self.counters["borrowed"] += self._start(records)
+            self.counters["borrowed"] += self._delivery.start(records, self._now, self._wall_ms)
         elif loan.offsets:
-            self._count_in_flight(ask.queue, len(loan.offsets))
+            self._delivery.count_in_flight(ask.queue, len(loan.offsets))
             self._out.append(self._rereads.for_loan(records))
         else:
             self._limiting.found_empty(ask.queue)
@@ -558,7 +445,8 @@ class TaskQueues:
             case Partition():  # read for a sweep
                 for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
                     if isinstance(instruction, Discard):
-                        self._count_in_flight(instruction.records.origin.queue, len(instruction.records.offsets))
+                        discarded = instruction.records
+                        self._delivery.count_in_flight(discarded.origin.queue, len(discarded.offsets))
                     self._out.append(instruction)
             case _:  # read for a loan that arrived without bodies
                 self._start_borrowed(purpose.records, fetched)
@@ -574,26 +462,13 @@ class TaskQueues:
         }
         values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
         missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
-        self._count_in_flight(records.origin.queue, -len(values))
-        self._settle(records.origin, missing, is_finished=False)
+        self._delivery.count_in_flight(records.origin.queue, -len(values))
+        self._delivery.settle(records.origin, missing, is_finished=False)
         if positions := [at for at, value in enumerate(values) if value]:
-            self.counters["borrowed"] += self._start(records._replace(values=values).only(positions))
-
-    def _count_in_flight(self, queue: QueueId, change: int) -> None:
-        """Adjust the number of tasks in flight for the queue's handler."""
-        self._in_flight[queue.handler] += change
-        if not self._in_flight[queue.handler]:
-            del self._in_flight[queue.handler]
-
-    def _leave_flight(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
-        self._count_in_flight(origin.queue, -len(offsets))
-        if self._node.permits:
-            self._node.permits.settled(origin, offsets)
-
-    def _is_busy(self, key: int) -> bool:
-        """Return whether the task is in flight on this node or lent to another."""
-        return key in self._node.in_flight or key in self._lender.keys
+            fetched_records = records._replace(values=values).only(positions)
+            self.counters["borrowed"] += self._delivery.start(fetched_records, self._now, self._wall_ms)
 
     def _take_instructions(self) -> list[Instruction]:
-        out, self._out = self._out, []
+        out = self._out.copy()
+        self._out.clear()
         return out

@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from quorate import Client, QuorateError, Unavailable
+from quorate import Client, QuorateError, Refused, Unavailable
 from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
@@ -114,8 +114,17 @@ def test_old_and_new_nodes_share_the_work_and_a_node_can_roll_back(
                 pytest.raises(Unavailable, match=r"all nodes run version 0\.4"),
             ):
                 one.options(debounce_key="doc").submit("at_least_once", str(effects))
+        # Until the last node is upgraded, it alone runs the tasks under a tenant limit.
+        with Client(first.api, timeout_s=WITHIN_S) as upgraded:
+            with pytest.raises(Refused, match=r"needs version 0\.4 on every node"):
+                upgraded.pause("tenant:acme")
+            upgraded.set_limit("tenant:at_least_once", 1)
+        keys += client.options(tenant="acme").submit_many("at_least_once", [(str(effects),)] * 3).keys
+        client.wait(keys[-3:], WITHIN_S)
+        await_ready(client, members)
         second.stop()
         second.start()
+        keys += client.options(tenant="acme").submit_many("at_least_once", [(str(effects),)] * 3).keys
         keys.append(client.options(debounce_key="doc").submit("at_least_once", str(effects)).key)
         assert_each_runs_once(client, keys, effects)
 

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from quorate import HandlerError, Limit, Refused, handler
 from quorate.cluster.node.dispatch.instructions import Deliver, RequestPermits
+from quorate.cluster.node.dispatch.loan_messages import Loan, Offers
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.permits import permits_table
@@ -20,7 +21,7 @@ from quorate.cluster.node.permits.account import Account, Take
 from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.permits.permits_table import OPCODE, PermitsTable
 from quorate.cluster.node.permits.usage import WINDOW_SLOTS, Usage, expiry_of
-from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Handler, Task
@@ -210,6 +211,17 @@ def test_limited_tasks_are_left_to_the_older_nodes_until_all_are_upgraded() -> N
     assert (granted(node, 1), node.state.permits.account.table.is_unused) == ([], True)
     node.state.are_upgraded = True
     assert len(granted(node, 1)) == 1
+
+
+def test_a_loan_that_arrives_after_a_limit_was_set_does_not_shut_out_older_nodes() -> None:
+    node, queue = OneNode(), A._replace(tenant="t")
+    node.state.are_upgraded = False
+    node.receive(Offers([(queue, 1)]))
+    node.dispatch(1)
+    node.state.rules = OperatorRules(tenants={"a": 1})
+    value = encode_envelope(Envelope(handler="a", arguments=b"", submitted_ms=0))
+    assert node.receive(Loan(1, 0, "tasks", 0, [0], [encode_key(1)], [value])) == []
+    assert (granted(node, 1), node.state.permits.account.table.is_unused) == ([], True)
 
 
 def test_a_permit_is_valid_for_one_run_in_its_own_session() -> None:
