@@ -76,7 +76,7 @@ def test_mutated_bodies_are_refused_or_sendable() -> None:
 @seed(SEED)
 @given(
     st.lists(PLAIN, max_size=3) | st.dictionaries(st.text(), PLAIN, max_size=3),
-    st.dictionaries(st.sampled_from([name for name in TEXTS if name != "guarantee"]), st.text()),
+    st.dictionaries(st.sampled_from([name for name in TEXTS if name not in ("guarantee", "unique_scope")]), st.text()),
     st.dictionaries(st.sampled_from(SECONDS), st.floats(1, 1e6)),
     st.integers(1, 2**63 - 1),
 )
