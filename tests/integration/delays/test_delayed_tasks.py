@@ -101,7 +101,9 @@ def test_the_status_of_a_delayed_task_has_its_due_time_and_mode(harness: Cluster
     assert soon.status().state is TaskState.DONE
 
 
-def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(harness: ClusterHarness) -> None:
+def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(
+    harness: ClusterHarness, request: pytest.FixtureRequest
+) -> None:
     # Given: some seconds of work in one partition, which cannot start before both delayed tasks are due. Across
     # partitions, the order is only approximate.
     file = str(harness.file)
@@ -110,6 +112,9 @@ def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(harness: Clust
         first,
         *harness.client.submit_many("note", [(file, 0)] * (TASK_KEY_GROUP_SIZE - first.key % TASK_KEY_GROUP_SIZE)),
     )
+    # One runs at a time, because workers that have each taken many tasks can start them in any order.
+    harness.client.set_limit("handler:note", 1)
+    request.addfinalizer(lambda: harness.client.clear_limit("handler:note"))
     harness.client.pause("handler:note")
     waiting = harness.client.submit_many("note", [(file, 0.02)] * 250)
     # When
@@ -120,7 +125,7 @@ def test_when_due_run_skips_the_backlog_and_requeue_joins_its_end(harness: Clust
     # Then
     run_s, requeue_s, *others_s = harness.begun(run, requeue, *waiting)
     assert sum(at > run_s for at in others_s) > 100
-    assert sum(at > requeue_s for at in others_s) < 50  # workers take several tasks at a time
+    assert requeue_s > max(others_s)
 
 
 def test_a_unique_value_and_a_guarantee_hold_for_delayed_tasks(harness: ClusterHarness) -> None:
@@ -190,7 +195,8 @@ def test_invalid_delay_options_are_refused(harness: ClusterHarness) -> None:
         harness.client.submit("note", "", 0, delay_s=1, when_due="tomorrow")
 
 
-@pytest.mark.parametrize("count", [300, pytest.param(200_000, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
+@pytest.mark.parametrize("count", [300, pytest.param(200_000, marks=pytest.mark.timeout(900))])
+@pytest.mark.slow
 def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_nodes: ClusterHarness, count: int) -> None:
     # Given tasks that pass through the shortest tier and become due over several seconds
     spread_s = max(4.0, count / 5_000)
