@@ -17,7 +17,7 @@ import pytest
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.run import play_seed
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 FIXED_SEEDS = 68  # about six per workload shape; `make simulate WORLD=lanes` runs thousands

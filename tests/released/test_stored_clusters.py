@@ -14,7 +14,7 @@ import pytest
 
 from tests.chaos.upgrades.versioned_node import unpack
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
 HERE = Path(__file__).parent
 STORED_AT = {

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 FIXED_SEEDS = 8  # `make simulate` plays thousands

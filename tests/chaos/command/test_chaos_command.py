@@ -14,7 +14,7 @@ from tests import cpu_shares
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.chaos, pytest.mark.timeout(600), pytest.mark.slow]
 
 WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
 SEED = 35045  # isolates the leader during a membership change, then kills a quorum
@@ -74,7 +74,6 @@ def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None
     assert {path.name for path in kept.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
 
 
-@pytest.mark.slow
 def test_the_accounts_can_be_stored_in_postgresql(
     kafka_parts: None,
     postgres_server: PostgresServer,  # noqa: F811
@@ -88,7 +87,6 @@ def test_the_accounts_can_be_stored_in_postgresql(
     assert sum(balances.values()) == len(balances) * OPENING_CENTS
 
 
-@pytest.mark.slow
 def test_one_of_three_brokers_fails_over(kafka_parts: None, tmp_path: Path) -> None:
     ended = run_chaos(tmp_path, "--brokers", "3", "--seed", "61")
     assert ended.returncode == 0, ended.stdout + ended.stderr

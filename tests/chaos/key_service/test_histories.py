@@ -22,7 +22,7 @@ from tests.chaos.linearizability.key_history import check_keys, key_histories
 from tests.chaos.linearizability.porcupine_checker import check_with_porcupine
 from tests.chaos.linearizability.search import Status
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300), pytest.mark.slow]
 
 BACK_WITHIN_S = 20.0  # after the last fault: ten election timeouts (9 s), plus up to five process starts
 FAULTS_SHOWN = 3
@@ -98,7 +98,6 @@ def test_five_nodes_in_a_storm_answer_like_one_ledger(tmp_path: Path) -> None:
     storm(tmp_path, nodes=5, duration_s=8.0, pause_s_max=4.0)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_a_long_storm_with_pauses_beyond_every_lease_changes_nothing(tmp_path: Path, nodes: int) -> None:

@@ -22,7 +22,7 @@ from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
 from quorate.cluster.values.log.topics import tasks_topic
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 60.0
 SUBMIT_EVERY_S = 0.02

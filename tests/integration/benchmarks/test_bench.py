@@ -19,7 +19,7 @@ from bench.plots import flood_charts
 from bench.workloads.__main__ import in_pools, on_node
 from bench.workloads.catalog import WORKLOADS
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 TINY = ledger.Plan(runs=1, claims_s=0.2, other_s=0.1, idle_s=0.1, stall_s=0.1)
 
@@ -104,7 +104,6 @@ def test_flood_benchmark_records_samples_and_draws_a_chart(
     assert said == flood_charts.NOT_INSTALLED or (tmp_path / "flood-waits-sleep.svg").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_probes_start_beside_the_backlog_in_every_fairness_case(kafka: str, tmp_path: Path) -> None:
     plan, values = fairness.Plan(runs=1, tasks=20_000, seconds=0.3, settle_s=0.1), latency.Values(list)
@@ -115,7 +114,6 @@ def test_probes_start_beside_the_backlog_in_every_fairness_case(kafka: str, tmp_
     assert figures["index_bytes_per_task"]["median"] > 0
 
 
-@pytest.mark.slow
 def test_both_balance_workloads_finish(kafka: str, tmp_path: Path) -> None:
     plan, values = balance.Plan(runs=1, tasks_per_worker=2, task_s=0.1, probing_s=0.3), latency.Values(list)
     balance.measure_batch(partial(balance.quorate, kafka), tmp_path / "batch", plan, values)
@@ -124,14 +122,12 @@ def test_both_balance_workloads_finish(kafka: str, tmp_path: Path) -> None:
     assert values["longest_wait_ms"][0] >= values["wait_p50_ms"][0] > 0
 
 
-@pytest.mark.slow
 def test_huey_benchmark_runs_in_its_own_environment() -> None:
     rate = noop_tasks_per_s("huey", quick=True)
     assert isinstance(rate, float), rate
     assert rate > 100
 
 
-@pytest.mark.slow
 def test_a_real_workload_runs_on_a_node_and_in_a_plain_pool(kafka: str, tmp_path: Path) -> None:
     workload = WORKLOADS["queueing_service"]
     [pool] = in_pools([(workload, 20)], 3.0, tmp_path)

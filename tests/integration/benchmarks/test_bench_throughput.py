@@ -10,7 +10,7 @@ from bench import submit
 from bench.ceiling import ceiling_tasks_per_s
 from bench.workloads.drain import Backlog, drain
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 def test_a_node_drains_a_prefilled_queue(kafka: str, tmp_path: Path) -> None:
@@ -23,7 +23,6 @@ def test_the_bare_loop_runs_every_record_once(kafka: str) -> None:
     assert ceiling_tasks_per_s(kafka, 20_000) > 0
 
 
-@pytest.mark.slow
 def test_submit_benchmark_measures_api_and_embedded_submits(kafka: str, tmp_path: Path) -> None:
     size = submit.Size(rounds=1, many=submit.EMBEDDED_TASKS, ones=5, callers_s=0.3)
     measured = submit.measure(kafka, tmp_path, size)

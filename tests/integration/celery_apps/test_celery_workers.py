@@ -14,7 +14,12 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import in_memory
 from tests.integration.celery_apps.celery_scenarios import NEED_A_NODE, SCENARIOS, celery_worker, write_module
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:update_state")]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.timeout(300),
+    pytest.mark.filterwarnings("ignore:update_state"),
+    pytest.mark.slow,
+]
 
 
 @pytest.fixture(scope="module")

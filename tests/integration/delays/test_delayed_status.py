@@ -14,7 +14,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState, TaskStatus
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.delays.delayed_handlers", "tests.integration.guarantees.result_handlers")
 WITHIN_S = 60.0
@@ -34,7 +34,6 @@ def told_by_all(cluster: LocalCluster, keys: list[int], states: list[TaskState])
         assert time.monotonic() < deadline, told
 
 
-@pytest.mark.slow
 def test_every_node_reports_due_times_after_a_full_restart(broker: DevBroker, tmp_path: Path) -> None:
     # Given a task for each `when_due` mode, a retrying task, an unused key, and a task that is due soon
     prefix = f"t{uuid.uuid4().hex[:12]}"

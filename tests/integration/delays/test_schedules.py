@@ -138,6 +138,7 @@ def test_manual_runs_with_overlap_queue_do_not_overlap(harness: ClusterHarness) 
     assert all(later[0] >= sooner[1] for sooner, later in pairwise(spans))
 
 
+@pytest.mark.slow
 def test_firings_wait_while_no_node_has_their_handler(harness: ClusterHarness) -> None:
     harness.add("held", "tick", every_s=1)
     until(lambda: len(harness.runs("held")) >= 1, "it has begun")

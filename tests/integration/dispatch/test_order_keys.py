@@ -244,6 +244,7 @@ def test_debouncing_survives_the_death_of_the_node_that_runs_the_task(cluster: O
     assert [cluster.client.result(key, WITHIN_S) for key in (first, second)] == [1, 3]
 
 
+@pytest.mark.slow
 def test_the_order_survives_a_suspended_node(cluster: Ordered) -> None:
     first = cluster.submit("step", str(cluster.gate))
     keys = [cluster.submit("step") for _ in range(6)]

@@ -17,7 +17,7 @@ from tests.integration.limits import steered_handlers
 from tests.integration.limits.test_steering import await_limit, codes
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
 
 TASKS, WITHIN_S = 40, 30.0
 OLD = """

@@ -19,7 +19,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
 from tests.waiting import leader_of, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 60.0

@@ -25,7 +25,7 @@ from quorate.consensus import KeyService
 from tests.integration.guarantees.test_results import WITHIN_S, Reader
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
 from tests.waiting import leader_of, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0
@@ -158,7 +158,6 @@ def test_a_result_evicted_from_memory_is_read_from_kafka(tmp_path: Path, kafka: 
             assert harness.result(keys[place]) == "abc"[place % 3] * size
 
 
-@pytest.mark.slow
 def test_an_expired_result_raises_result_gone_instead_of_returning_none(tmp_path: Path, kafka: str) -> None:
     with started(tmp_path, kafka, result_ttl_s=5.0) as harness:
         # Given
@@ -213,7 +212,6 @@ class Reader:
         self.results.start()
 
 
-@pytest.mark.slow
 def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topic_prefix: str, tmp_path: Path) -> None:
     topics = [results_topic(topic_prefix), dead_topic(topic_prefix)]
     ensure_topics(broker.bootstrap, topics)

@@ -84,6 +84,7 @@ def test_the_dead_record_lists_every_attempt(harness: ClusterHarness) -> None:
 
 
 @pytest.mark.parametrize("after_s", [2.0, 16.0], ids=["in memory", "through a delay tier"])
+@pytest.mark.slow
 def test_retry_later_runs_on_time(harness: ClusterHarness, after_s: float) -> None:
     def lateness_s() -> float:
         key = harness.submit("comes_back_later", after_s)
@@ -134,6 +135,7 @@ def test_retries_wait_in_kafka_while_the_node_is_killed(harness: ClusterHarness)
         assert runs[-1][0] - runs[0][0] >= 8.0
 
 
+@pytest.mark.slow
 def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(tmp_path: Path, kafka: str) -> None:
     # Given: three nodes, and tasks that wait on a tier for their next attempt
     harness = ClusterHarness(tmp_path, kafka, nodes=3)

@@ -16,7 +16,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import GUARANTEE
 from tests.integration.dispatch.logged_tasks import logged_tasks
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0

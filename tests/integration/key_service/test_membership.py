@@ -15,7 +15,7 @@ from quorate.cluster.node.members.vote_keeper import VoteKeeper
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, Refused
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 WITHIN_S = 30.0
 
 

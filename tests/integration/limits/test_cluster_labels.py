@@ -14,7 +14,7 @@ from quorate.cluster.values.views import LabelView
 from tests.integration.dispatch.logged_tasks import logged_tasks
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 LONG_S = 0.3  # more than twice the cut-off
 WITHIN_S = 20.0

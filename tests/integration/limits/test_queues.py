@@ -32,7 +32,7 @@ from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
 
 PROJECT = Path(__file__).parents[3]
 HANDLERS = ("tests.integration.limits.queue_handlers", "examples.queues")

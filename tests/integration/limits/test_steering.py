@@ -156,6 +156,7 @@ def test_a_pause_also_holds_tasks_that_were_already_queued(steered: Steered) -> 
     assert steered.runs(keys) == [1] * 2000
 
 
+@pytest.mark.slow
 def test_parked_tasks_outlive_a_killed_node_and_run_once(steered: Steered) -> None:
     # Given
     steered.pause("handler:held")

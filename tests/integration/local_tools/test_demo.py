@@ -17,6 +17,7 @@ def _standard_library_files() -> int:
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.timeout(280)
 def test_the_demo_kills_the_leader_and_loses_nothing(tmp_path: Path) -> None:
     # Given the demo's own cluster of three, with one task for each file of the standard library

@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
-slow = pytest.mark.slow
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(400), pytest.mark.slow]
 
 PROJECT = Path(__file__).parents[3]
 HANDLERS = "from quorate import handler\n\n@handler\ndef add(a: int, b: int) -> int:\n    return a + b\n"
@@ -46,13 +45,7 @@ def tools(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.parametrize(
     ("python", "versions"),
-    [
-        ("own", "lowest-direct"),
-        ("3.13", "highest"),
-        pytest.param("own", "highest", marks=slow),
-        pytest.param("3.12", "highest", marks=slow),
-        pytest.param("3.14", "highest", marks=slow),
-    ],
+    [("own", "lowest-direct"), ("3.13", "highest"), ("own", "highest"), ("3.12", "highest"), ("3.14", "highest")],
 )
 def test_a_task_runs_with_the_allowed_dependency_versions(
     python: str, versions: str, tools: Path, kafka: str, topic_prefix: str, tmp_path: Path

@@ -16,7 +16,7 @@ import pytest
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE
 from quorate.cluster.local.cluster_file import read_state
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
 HANDLERS = """
 from quorate.executor import handler

@@ -16,7 +16,7 @@ from quorate import NodeSettings
 from quorate.cluster.values.configuration.api_roles import read_callers
 from quorate.consensus.transport.certificates import TlsFiles, tls_contexts
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
 
 TUTORIAL = Path(__file__).parents[3] / "docs" / "tutorial.md"
 NEXT_COMMAND = "=== next command ==="

@@ -18,7 +18,7 @@ from quorate.executor import encode_arguments
 from quorate.executor.errors import HandlerLoadError
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 WITHIN_S = 60.0
 

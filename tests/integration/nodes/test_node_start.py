@@ -14,7 +14,7 @@ import pytest
 from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 # As installed: `python -m` would put the working directory on the path by itself.
 QUORATE = Path(sys.executable).with_name("quorate")

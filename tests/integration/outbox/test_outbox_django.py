@@ -24,7 +24,7 @@ from quorate.outbox import Outbox
 from tests.integration.outbox.store import Store
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "django"

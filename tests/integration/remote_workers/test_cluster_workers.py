@@ -140,6 +140,7 @@ def test_a_task_that_reaches_its_worker_too_late_has_expired(harness: ClusterHar
     assert harness.lines(handle.key) == []
 
 
+@pytest.mark.slow
 def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
     tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -168,6 +169,7 @@ def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back
+@pytest.mark.slow
 def test_a_task_of_a_lost_worker_is_checked_and_not_rerun(harness: ClusterHarness) -> None:
     key = harness.submit("once", "hangs-after")
     await_that(lambda: any(line.startswith("pid") for line in harness.lines(key)), "it did not begin")

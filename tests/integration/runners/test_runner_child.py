@@ -15,7 +15,7 @@ from quorate.executor.encoding.payload import lost_value
 from quorate.executor.ipc.frames import PROTOCOL
 from tests.integration.runners.runner_driver import Runner, await_file, await_text
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 @pytest.fixture

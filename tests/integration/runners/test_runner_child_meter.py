@@ -22,7 +22,7 @@ from quorate.executor.worker_process.reporting.meter import (
 )
 from tests.integration.runners.runner_driver import Runner, await_file
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 def cost(runner: Runner, name: str, *args: object) -> Sample:

@@ -18,7 +18,7 @@ from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
 from quorate.executor.worker_process.lease_watch import LEASE_CHECK_S, LEASE_EXPIRED_EXIT_CODE
 from tests.integration.runners.runner_driver import Runner, await_file
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
 
 LEASE = 7
 SOON_S = LEASE_MARGIN_S + 0.7

@@ -19,7 +19,7 @@ from tests.integration.standalone_executor.executor_harness import (
     kill,
 )
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
 
 LEASE = 7
 SOON_S = LEASE_MARGIN_S + 0.7

@@ -16,7 +16,7 @@ from tests.integration.standalone_executor.executor_harness import (
     kill,
 )
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]
 
 HANDLERS = """
 import asyncio, glob, os, signal, subprocess, time
@@ -95,7 +95,6 @@ def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Executo
     made.executor.stop(0.0)
 
 
-@pytest.mark.slow
 def test_module_globals_stay_safe_when_a_blocking_handler_runs_concurrently(harness: ExecutorHarness) -> None:
     """After 50 runs the handler is known to be I/O-bound, so many of its tasks run concurrently."""
     assert [harness.value("tenant", number) for number in range(60)] == list(range(60))

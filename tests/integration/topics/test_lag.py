@@ -22,7 +22,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import Span
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 def fill(kafka: str, topic: str, records: int) -> None:

@@ -30,7 +30,7 @@ from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers", "tests.integration.guarantees.guarded_handlers")
 WITHIN_S = 60.0

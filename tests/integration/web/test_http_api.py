@@ -252,6 +252,7 @@ def test_grpc_and_the_submit_port_take_the_documented_layout_and_refuse_others(n
         assert node.client.result(answer.tasks[0].key) == 5
 
 
+@pytest.mark.slow
 def test_without_tokens_a_foreign_page_cannot_use_the_visitors_browser(tmp_path: Path, kafka: str) -> None:
     with ExitStack() as stack:
         node = stack.enter_context(web_node(tmp_path, kafka, HANDLERS, with_tokens=False))
