@@ -38,6 +38,9 @@ def one_second(client: Client, chance: random.Random, repaired: Path) -> tuple[l
     client.submit("send", 0).result(TIMEOUT_S)
     round_trip_ms = 1000 * (time.perf_counter() - started)
     tasks = [new_task("compress", [1_000_000]), *(new_task(name, [str(repaired)]) for name in ("broken", "outage"))]
+    user = chance.randbytes(16).hex()
+    tasks += [new_task("call_api", [chance.expovariate(5.0)], tenant=user) for _ in range(2)]
+    tasks += [new_task("send", [5], debounce_key=user, delay_s=2) for _ in range(2)]
     for _ in range(10):
         name = chance.randbytes(16).hex()
         tasks += [

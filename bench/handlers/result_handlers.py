@@ -24,6 +24,12 @@ def hourly(number: int) -> None:
     pass
 
 
+@handler(limits=[Limit("calls", concurrency=8), Limit("tenant-calls", rate=1, per="second", scope="tenant")])
+async def call_api(seconds: float) -> str:
+    await asyncio.sleep(seconds)
+    return "accepted"
+
+
 @handler(retry=None)
 def broken(repaired: str) -> None:
     if not Path(repaired).exists():

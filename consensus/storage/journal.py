@@ -46,7 +46,7 @@ from quorate.consensus.storage.reserve import Reserve
 from quorate.consensus.storage.segments import Segment, create_segment, droppable, read_segments
 from quorate.consensus.storage.votes import Vote, VoteSlots
 
-SEGMENT_BYTES_MAX = 64 << 20  # segments are deleted whole; one of this size is read in well under a second
+SEGMENT_BYTES_MAX = 2 << 20  # a segment is deleted whole, and until then every start reads it
 
 
 class SyncMode(Enum):
