@@ -54,7 +54,7 @@ class KeyReads:
             One boolean per key, in order.
         """
         keys = arguments.keys(keys)
-        found = self._started().ledger.executed.found(keys)
+        found = self._started().ledger.executed.among(keys)
         return [key in found for key in keys] if found else [False] * len(keys)
 
     def outcome(self, key: int) -> Outcome | None:
@@ -93,10 +93,6 @@ class KeyReads:
             A `Share` per session number.
         """
         return self._started().ledger.shares.of(arguments.text("name", name))
-
-    def shared_totals(self) -> int:
-        """Return the number of totals of which an open session holds or wants a share. The limit is 1,000."""
-        return self._started().ledger.shares.in_use()
 
     def sessions(self) -> list[SessionView]:
         """Return a `SessionView` for each open session, and for each closed session that still has claims."""

@@ -14,14 +14,19 @@ KEY_MAX = 2**63 - 1
 
 def encode_runs(keys: Iterable[int]) -> list[int]:
     """Encode keys given in any order, ignoring duplicates."""
+    ordered = sorted(set(keys))
     runs: list[int] = []
-    end = 0
-    for key in sorted(set(keys)):
-        if runs and key == end:
-            runs[-1] += 1
-        else:
-            runs += (key - end, 1)
-        end = key + 1
+    at = end = 0
+    while at < len(ordered):
+        first, length, step = ordered[at], 1, 1
+        while step:  # search for the run's end, with steps that double while they stay in the run and otherwise halve
+            last = at + length + step - 1
+            if last < len(ordered) and ordered[last] - first == last - at:
+                length, step = length + step, 2 * step
+            else:
+                step //= 2
+        runs += (first - end, length)
+        at, end = at + length, first + length
     return runs
 
 

@@ -49,7 +49,7 @@ OTHER_OUTCOMES = tuple(outcome for outcome in Outcome if outcome is not Outcome.
 
 
 class Executed:
-    """The executed keys. Any thread may use `in`, `len`, `found` and `outcome`, because the sets only grow."""
+    """The executed keys. Any thread may use `in`, `len`, `among` and `outcome`, because the sets only grow."""
 
     name = "executed"
     version = 2  # version 1 had no `EXPIRED` outcome
@@ -74,10 +74,6 @@ class Executed:
         others = {outcome: len(keys) for outcome, keys in self._others.items()}
         return {Outcome.DONE: len(self._all) - sum(others.values()), **others}
 
-    def found(self, keys: Sequence[int]) -> set[int]:
-        """Return those of `keys` that have been executed. Any thread may call this."""
-        return self._all.found(keys) if keys else set()
-
     def tally(self, bounds: Sequence[int]) -> tuple[dict[Outcome, int], list[int]]:
         """Return the count per outcome and the keys not executed, within the ascending ranges `[first, stop, ...]`.
 
@@ -90,7 +86,7 @@ class Executed:
         return {Outcome.DONE: done, **others}, to_list(difference(keys, executed))
 
     def among(self, keys: Sequence[int]) -> set[int]:
-        """Return the same result as `found`, by the cheapest method for this number of keys."""
+        """Return those of `keys` that have been executed."""
         if len(keys) <= FEW_KEYS:
             return {key for key in keys if key in self._all}
         return self._all.found(keys)

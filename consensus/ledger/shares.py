@@ -37,7 +37,7 @@ class Share(NamedTuple):
 
 
 class Shares:
-    """The shares of each total. Each total has a name. Any thread may call `of` and `in_use`.
+    """The shares of each total. Each total has a name. Any thread may call `of`.
 
     The table is left out of snapshots until it is first used, because version 0.1 does not know it.
     """
@@ -57,11 +57,6 @@ class Shares:
     def of(self, name: str) -> Mapping[int, Share]:
         """Return the shares of a total by open session, or an empty mapping for an unknown name."""
         return self._of_open_sessions(self._names.get(name, {}))
-
-    def in_use(self) -> int:
-        """Return the number of totals of which an open session has a share."""
-        open_sessions = {number for number, session in self._sessions.items() if session.open}
-        return sum(not open_sessions.isdisjoint(shares) for shares in list(self._names.values()))
 
     @property
     def is_unused(self) -> bool:

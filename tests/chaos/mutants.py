@@ -57,7 +57,7 @@ def copy_source(target: Path, edits: tuple[Edit, ...]) -> None:
 
 _CLASSIFIER = "cluster/node/lifecycle/record_classifier.py"
 _NO_CLAIMS = (
-    Edit(_CLASSIFIER, "records.must_claim or each.guarantee is not Guarantee.AT_LEAST_ONCE", "False"),
+    Edit(_CLASSIFIER, "must_claim or each.guarantee is not Guarantee.AT_LEAST_ONCE", "False"),
     Edit(_CLASSIFIER, "disposal is None and not may_skip_claim", "envelope.after > 0"),
 )
 _SYNC = """        if not self.unsynced and self._broken is None:

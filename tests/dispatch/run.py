@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from quorate.cluster.node.dispatch import index, overflow, partition, sweep
+from quorate.cluster.node.dispatch import index, overflow, partition, review, sweep, upkeep
 from quorate.cluster.node.flow import flow_thread, tasks_in_flight
 from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep
@@ -28,6 +28,8 @@ THRESHOLDS = (
     (sweep, "COPY_AFTER", ((500, 0.4),)),
     (sweep, "NEWEST_KEPT", 1),
     (overflow, "UNSERVED_MAX", 1),
+    (review, "VISITS_PER_STEP", 5),
+    (upkeep, "CHECKPOINTED_QUEUES_MAX", 5),
     (partition, "SAMPLE_BYTES_MIN", 200),
     (partition, "CHECKPOINT_EVERY_S", 0.2),
     (index, "SUSPECTS_MAX", 30),

@@ -74,8 +74,8 @@ def _produced(marked: Marked, _producer: Any, records: Any, *_: Any, **__: Any) 
     return any(key == marked.record_key for _, key, _ in records)
 
 
-def _delivered(marked: Marked, flow: Any, records: Any, _claims: Any) -> bool:
-    return any(places_read(marked, flow, records))
+def _delivered(marked: Marked, flow: Any, batches: Any) -> bool:
+    return any(any(places_read(marked, flow, records)) for records, _ in batches)
 
 
 def _of_pairs(marked: Marked, _calls: Any, pairs: Any, *_: Any, **__: Any) -> bool:
@@ -145,7 +145,7 @@ HOOKS: Final = {
     "before-produce": Hook(target=PRODUCE, concerns=_produced),
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
     "delivered": Hook(
-        target="quorate.cluster.node.lifecycle.record_classifier:RecordClassifier.events", concerns=_delivered
+        target="quorate.cluster.node.lifecycle.record_classifier:RecordClassifier.events_of", concerns=_delivered
     ),
     "before-claim": Hook(target="quorate.consensus.key_calls:KeyCalls.claim_future", concerns=_of_pairs),
     "after-claim": Hook(target=ANSWER, concerns=_answered(Operation.CLAIM)),

@@ -76,7 +76,10 @@ class Borrower:
         self._next_status_s = 0.0
 
     def offered_in(self, queue: QueueId) -> int:
-        return sum(offers.get(queue, 0) for offers in self._offers.values())
+        return sum([offers.get(queue, 0) for offers in self._offers.values()])
+
+    def has_asked_for(self, queue: QueueId) -> bool:
+        return any(ask.queue == queue for _, ask, _ in self.asks.values())
 
     def offered(self) -> Counter[tuple[str, str]]:
         """Return the number of tasks on offer by handler and kind."""

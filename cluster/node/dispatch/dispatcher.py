@@ -35,6 +35,9 @@ QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors 
 RECHECKS_MAX = 64  # candidates that were set aside, per round
 DEFERRED = -1  # returned by `take`: the queue must wait, and the caller will start one of its tasks by itself
 
+MayRun = Callable[[QueueId], bool]
+Take = Callable[[QueueId, int], int]
+
 
 @dataclass(slots=True)
 class _WorkerTime:
@@ -130,7 +133,8 @@ class _SlotGroup:
 class Dispatcher:
     """The queues that may have tasks, and the worker time that their handlers and tenants have used."""
 
-    def __init__(self) -> None:
+    def __init__(self, has_tasks: Callable[[QueueId], bool]) -> None:
+        self._has_tasks = has_tasks
         self._queued: dict[QueueId, None] = {}  # an ordered set, with the most recently served queue last
         self._unsorted: list[QueueId] = []  # those that are not in a candidate yet
         self._candidates: dict[Hashable, _Candidate] = {}  # each is either in a line or set aside
@@ -143,7 +147,7 @@ class Dispatcher:
         return bool(self._queued)
 
     def wake(self, queue: QueueId) -> None:
-        """Add a queue that may have tasks. It competes until an attempt to take tasks from it finds none."""
+        """Add a queue that may have tasks. It competes until a turn leaves it empty or finds no task to take."""
         if queue not in self._queued:
             self._queued[queue] = None
             self._unsorted.append(queue)
@@ -154,7 +158,7 @@ class Dispatcher:
         if tenants is not None and queue.tenant in tenants.used_s:
             tenants.used_s[queue.tenant] += extra_s
 
-    def run(self, slots: Slots, may_run: Callable[[QueueId], bool], take: Callable[[QueueId, int], int]) -> None:
+    def run(self, slots: Slots, may_run: MayRun, take: Take) -> None:
         """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many.
 
         `may_run(queue)` is false for a queue that must be skipped.
@@ -169,14 +173,14 @@ class Dispatcher:
         for _, group in sorted(self._groups.items(), key=lambda item: item[0][0]):
             lines = list(group.lines.values())
             while lines := [line for line in lines if line.heap and self._can_start(line, slots, may_run)]:
-                self._serve(group, self._choose(group, lines, slots), lines, slots, take)
+                self._serve(group, self._choose(group, lines, slots), lines, slots, may_run, take)
 
-    def prune(self, has_tasks: Callable[[QueueId], bool]) -> None:
+    def prune(self) -> None:
         """Forget queues that were emptied elsewhere, and the worker time of handlers and tenants without tasks.
 
         The others are sorted again, because the executor may now schedule them differently.
         """
-        self._unsorted = list(filter(has_tasks, self._queued))
+        self._unsorted = list(filter(self._has_tasks, self._queued))
         self._queued = dict.fromkeys(self._unsorted)
         self._candidates.clear()
         self._set_aside.clear()
@@ -217,7 +221,7 @@ class Dispatcher:
         line = self._line_of(candidate.first(), slots)
         heappush(line.heap, line.entry(candidate))
 
-    def _can_start(self, line: _Line, slots: Slots, may_run: Callable[[QueueId], bool]) -> bool:
+    def _can_start(self, line: _Line, slots: Slots, may_run: MayRun) -> bool:
         """Bring a candidate that can start a task to the front of the line, and return whether there is one."""
         while line.heap:
             candidate = line.first()
@@ -243,39 +247,49 @@ class Dispatcher:
         return highest
 
     def _serve(
-        self, group: _SlotGroup, line: _Line, lines: list[_Line], slots: Slots, take: Callable[[QueueId, int], int]
+        self, group: _SlotGroup, line: _Line, lines: list[_Line], slots: Slots, may_run: MayRun, take: Take
     ) -> None:
-        """Take tasks from the first queue of the line, which is one of the competing `lines`."""
+        """Give a turn to the first candidate of the line, which is one of the competing `lines`."""
         candidate = line.heap[0].candidate
         queue = candidate.first()
-        wanted = slots.room(queue.handler, queue.kind)
-        mean_s = slots.mean_s(queue.handler, queue.kind)
-        levels, own_queues = {other.level for other in lines}, candidate.queues[queue.tenant]
-        # With competitors, take only one quantum of work, but at least one task. A lower priority is also limited to
-        # the time that it has earned.
-        if max(len(lines), len(line.heap), len(candidate.heap), len(own_queues)) > 1:
-            quantum_s = QUANTUM_S if line.level == min(levels) else min(QUANTUM_S, group.owed_s[line.level])
-            wanted = min(wanted, max(1, int(quantum_s / mean_s)))
-        taken = take(queue, wanted)
-        del self._queued[queue]
-        if taken in (0, DEFERRED):
-            self._remove_first_queue(line)
-        if not taken:
-            return
-        work_s = mean_s if taken == DEFERRED else taken * mean_s
-        candidate.tenants.charge(queue.tenant, work_s)
-        line.handlers.charge(queue.handler, work_s)
-        if taken != DEFERRED:
-            self._queued[queue] = None
-            own_queues.rotate(-1)
-            slots.reserve(queue.handler, queue.kind, taken)
-            start_s = candidate.tenants.start_s(queue.tenant)
-            heapreplace(candidate.heap, (start_s, next(self._tie_breakers), queue.tenant))
+        room, mean_s = slots.room(queue.handler, queue.kind), slots.mean_s(queue.handler, queue.kind)
+        # With competitors, a candidate or queue gets only one quantum of work, but at least one task. A lower priority
+        # is also limited to the time that it has earned.
+        levels = {other.level for other in lines}
+        quantum_s = QUANTUM_S if line.level == min(levels) else min(QUANTUM_S, group.owed_s[line.level])
+        quantum = max(1, int(quantum_s / mean_s))
+        turn = left = min(room, quantum) if len(lines) > 1 or len(line.heap) > 1 else room
+        started = 0
+        while True:
+            is_only_queue = len(candidate.heap) == len(candidate.queues[queue.tenant]) == 1
+            taken = take(queue, left if is_only_queue else min(left, quantum))
+            self._charge_first_queue(line, queue, taken, mean_s)
+            started += 0 if taken == DEFERRED else taken
+            left -= 1 if taken == DEFERRED else taken
+            if left <= 0 or not candidate.heap or not may_run(queue := candidate.first()):
+                break
+        slots.reserve(queue.handler, queue.kind, started)
         # This priority spends the time that it has earned, and each lower one that is waiting earns a share.
+        work_s = (turn - left) * mean_s
         group.owed_s[line.level] = max(0.0, group.owed_s[line.level] - work_s)
         for level in levels:
             if level > line.level:
                 group.owed_s[level] += work_s * LOWER_SHARE
+
+    def _charge_first_queue(self, line: _Line, queue: QueueId, taken: int, mean_s: float) -> None:
+        """Charge the queue's tenant and handler, and move the queue to the back or, if it has no more, remove it."""
+        candidate = line.heap[0].candidate
+        if taken:
+            work_s = mean_s if taken == DEFERRED else taken * mean_s
+            candidate.tenants.charge(queue.tenant, work_s)
+            line.handlers.charge(queue.handler, work_s)
+        del self._queued[queue]
+        if taken in (0, DEFERRED) or not self._has_tasks(queue):
+            self._remove_first_queue(line)
+            return
+        self._queued[queue] = None
+        candidate.queues[queue.tenant].rotate(-1)
+        heapreplace(candidate.heap, (candidate.tenants.start_s(queue.tenant), next(self._tie_breakers), queue.tenant))
 
     def _remove_first_queue(self, line: _Line) -> None:
         candidate = line.heap[0].candidate

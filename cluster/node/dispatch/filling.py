@@ -92,7 +92,7 @@ class Filling:
         name = queue.handler, queue.kind
         if name in self._released:
             allowed, queues = self._released.pop(name)
-            if not taken:
+            if not (taken and self._has_tasks(queue)):
                 queues.discard(queue)
             if allowed > taken and queues:
                 self._released[name] = allowed - taken, queues
@@ -115,8 +115,11 @@ class Filling:
         self._released = {
             name: (allowed, queues)
             for name, (allowed, queues) in self._released.items()
-            if any(self._index.waiting_in(queue) or self._borrower.offered_in(queue) for queue in queues)
+            if any(map(self._has_tasks, queues))
         }
+
+    def _has_tasks(self, queue: QueueId) -> bool:
+        return bool(self._index.waiting_in(queue) or self._borrower.offered_in(queue))
 
     def _count(self, queue: QueueId, batch: _Batch, hold_s: float, now: float, wall_ms: int) -> None:
         """Update the queue's part of the batch, and bring the deadline forward if its tasks require that."""

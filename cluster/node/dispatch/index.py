@@ -18,7 +18,7 @@ Partitions are identified by their assignment number.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 
 from pyroaring import BitMap64
@@ -39,6 +39,9 @@ READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached fo
 PROTECTED_S = 1.0  # a queue that was served or read this recently keeps its prefetched bodies
 EVICT_TO = 0.9  # eviction shrinks the cache to this fraction of its limit, so that evictions are rare
 KAFKA_RECORD_BYTES = 20  # the key and framing of a record in the log
+
+_NO_QUEUES: Mapping[QueueId, Mapping[int, Subqueue]] = {}
+_WAITING, _SINCE_MS = attrgetter("waiting"), attrgetter("since_ms")
 
 
 class Index:
@@ -77,11 +80,12 @@ class Index:
 
     def subqueues_of(self, queue: QueueId) -> list[Subqueue]:
         """Return the subqueues of a queue, except those in partitions that are being handed over to another node."""
-        subqueues = self.queues.get((queue.handler, queue.priority), {}).get(queue, {})
+        if not (subqueues := self.queues.get((queue.handler, queue.priority), _NO_QUEUES).get(queue)):
+            return []
         return [subqueue for assignment, subqueue in subqueues.items() if not self.partitions[assignment].is_leaving]
 
     def waiting_in(self, queue: QueueId) -> int:
-        return sum(subqueue.waiting for subqueue in self.subqueues_of(queue))
+        return sum(map(_WAITING, self.subqueues_of(queue)))
 
     def open_offsets(self, handler: str, tenant: str) -> dict[PartitionId, BitMap64]:
         """Return the unfinished offsets that may belong to a handler and tenant (its hashed ID). "" matches all."""
@@ -160,11 +164,11 @@ class Index:
         A queue has two *variants*, because tasks with and without an expiry time are kept apart (`QueueId.expires`).
         That split should not affect which task runs first.
         """
-        if len(self.queues.get((queue.handler, queue.priority), ())) < 2:  # the other variant has no tasks
+        queues = self.queues.get((queue.handler, queue.priority), _NO_QUEUES)
+        if len(queues) < 2 or (other_variant := queue.other_variant()) not in queues:
             return queue
-        other_variant = queue._replace(expires=not queue.expires)
         subqueues = (*self.subqueues_of(queue), *self.subqueues_of(other_variant))
-        oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=attrgetter("since_ms"), default=None)
+        oldest = min((subqueue for subqueue in subqueues if subqueue.cached), key=_SINCE_MS, default=None)
         if oldest is None or not any(subqueue.cached for subqueue in self.subqueues_of(queue)):
             return queue
         return oldest.origin.queue
@@ -181,7 +185,7 @@ class Index:
         ready = [subqueue for subqueue in subqueues if subqueue.cached]
         records = None
         if ready:
-            subqueue = min(ready, key=attrgetter("since_ms"))
+            subqueue = min(ready, key=_SINCE_MS)
             # `since_ms` is when the subqueue's oldest waiting task was stored. Convert it to the monotonic clock.
             stored_s = now - max(0, wall_ms - subqueue.since_ms) / 1000
             bytes_before = subqueue.cached_bytes
@@ -189,7 +193,7 @@ class Index:
             self.cached_bytes += subqueue.cached_bytes - bytes_before
             self._adjust_waiting(subqueue, -len(offsets))
             partition = self.partitions[subqueue.origin.assignment]
-            self.note_turn(queue)
+            self._note_turn(queue, subqueues)
             to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
             # Only records below `end`, where the log ended when this node got the partition, can be suspects.
@@ -206,7 +210,10 @@ class Index:
 
     def note_turn(self, queue: QueueId) -> None:
         """Note that a queue has had a turn, so that the tenants in an overflow do not wait for it."""
-        for subqueue in self.subqueues_of(queue):
+        self._note_turn(queue, self.subqueues_of(queue))
+
+    def _note_turn(self, queue: QueueId, subqueues: Iterable[Subqueue]) -> None:
+        for subqueue in subqueues if queue.tenant else ():
             self.partitions[subqueue.origin.assignment].unserved.discard(queue)
 
     def take_waiting(self, subqueue: Subqueue, offsets: Iterable[int]) -> BitMap64:
@@ -290,18 +297,11 @@ class Index:
             return None
         partition, missing = self.partitions[overflow.origin.assignment], wanted & overflow.uncached
         missing.remove_range(fetched.stop, partition.position)
-        moved = BitMap64()
+        moved, overflow_queue = BitMap64(), overflow.origin.queue
         for whole in fetched.groups:
-            if (group := among(whole, missing)).offsets and overflow_of(group.queue) == overflow.origin.queue:
-                subqueue, offsets = self._subqueue(partition, group.queue, now), BitMap64(group.offsets)
-                if not subqueue.open:
-                    subqueue.since_ms, subqueue.record_bytes = overflow.since_ms, overflow.record_bytes
-                is_next = not subqueue.uncached
-                subqueue.open |= offsets
-                self.give_back(subqueue.origin, group.offsets)
-                if is_next:
-                    self._cache_bodies(subqueue, group, now)
-                moved |= offsets
+            if (group := among(whole, missing)).offsets and overflow_of(group.queue) == overflow_queue:
+                self._adopt(self._subqueue(partition, group.queue, now), group, overflow, now)
+                moved.update(group.offsets)
                 last_value = group.values[0]
         if moved:
             overflow.since_ms = overflow.stored_ms(last_value)
@@ -310,6 +310,18 @@ class Index:
             partition.open |= moved
         self.trim_cache(now)
         return Vanished(overflow.origin, len(missing) - len(moved)) if missing != moved else None
+
+    def _adopt(self, subqueue: Subqueue, group: RecordGroup, overflow: Subqueue, now: float) -> None:
+        """Add records from an overflow to their tenant's subqueue."""
+        if not subqueue.open:
+            subqueue.since_ms, subqueue.record_bytes = overflow.since_ms, overflow.record_bytes
+        subqueue.open.update(group.offsets)
+        subqueue.swept_below = min(subqueue.swept_below, group.offsets[0])
+        self._adjust_waiting(subqueue, len(group.offsets))
+        if subqueue.uncached:
+            subqueue.uncached.update(group.offsets)
+        else:
+            self._cache_bodies(subqueue, group, now)
 
     def trim_cache(self, now: float) -> None:
         """If the cache exceeds its limit, drop bodies from the tails of the subqueues that have the most."""
@@ -372,9 +384,8 @@ class Index:
         """Adjust `waiting` by `change` tasks, and add the queue to `woken` if it has gained some."""
         queue = subqueue.origin.queue
         handler_kind = queue.handler, queue.kind
-        self.waiting[handler_kind] += change
-        if not self.waiting[handler_kind]:
-            del self.waiting[handler_kind]
+        if waiting := self.waiting.pop(handler_kind, 0) + change:
+            self.waiting[handler_kind] = waiting
         if change > 0:
             self.woken[queue] = None
 

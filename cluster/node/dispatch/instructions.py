@@ -105,9 +105,8 @@ class Vanished(NamedTuple):
     tasks: int
 
 
-Instruction = (
-    Deliver | Discard | Copy | Revoke | Send | Propose | RequestPermits | TierResult | Vanished | Reread | Progress
-)
+Effect = Discard | Copy | Revoke | Send | Propose | RequestPermits | TierResult | Vanished | Reread | Progress
+Instruction = Deliver | Effect
 
 
 class Ledger(Protocol):

@@ -13,7 +13,7 @@ If not even the first task fits, a waiter takes a place for it, and `serve` trie
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
@@ -173,8 +173,11 @@ class Limiting:
             self.waiters.end(waiter)
         return self.account.open(session)
 
-    def review(self) -> None:
-        """Follow changes of the rules, handlers and sessions, forget emptied queues, and update `counts`."""
+    def review(self) -> Iterator[int]:
+        """Follow changes of the rules, handlers and sessions, forget emptied queues, and update `counts`.
+
+        This is a part of the `Review`.
+        """
         paused_tenants = self._node.rules.paused_tenants
         self.woken |= {queue: None for queue in self._paused if queue.tenant not in paused_tenants}
         self._paused = {each: None for each in self._paused if each.tenant in paused_tenants and self.has_tasks(each)}
@@ -184,28 +187,29 @@ class Limiting:
             for waiter in self.waiters:
                 if waiter.need not in self.needs(waiter.queue):
                     self.waiters.end(waiter)
+                yield 1
         if sessions := self.account.table.sessions():
             open_sessions = {each.number for each in self._ledger.sessions() if each.open}
             if not open_sessions.issuperset(sessions):
                 self.account.request_upkeep()
-        self._count()
+        yield from self._count()
         self.waiters.prune(self.has_tasks)
 
-    def _count(self) -> None:
+    def _count(self) -> Iterator[int]:
         """Count the tasks that are held back, and end the waiters that have none."""
         waiting_in, blocking = self._index.waiting_in, self.waiters.blocking
-        asked = {ask.queue for _, ask, _ in self._borrower.asks.values()}
         parked = Counter[tuple[str, str, str]]()  # by handler, kind and limit
         for queue in self._paused:
             parked[queue.handler, queue.kind, PAUSED_TENANT] += waiting_in(queue)
         for waiter in self.waiters:
             queue, tasks = waiter.queue, waiting_in(waiter.queue)
-            if not (tasks or queue in asked or self._borrower.offered_in(queue)):
+            if not (tasks or self._borrower.has_asked_for(queue) or self._borrower.offered_in(queue)):
                 self.waiters.end(waiter)
             elif blocking.get(queue.handler) is not waiter:
                 parked[queue.handler, queue.kind, waiter.need.name] += tasks
                 for other in waiter.parked:
                     parked[other.handler, other.kind, waiter.need.name] += waiting_in(other)
+            yield 1
         by_limit, self._parked_tasks = Counter[tuple[str, str]](), Counter()
         for (handler, kind, limit), tasks in parked.items():
             by_limit[handler, limit] += tasks

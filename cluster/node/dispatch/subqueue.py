@@ -27,6 +27,7 @@ from quorate.cluster.values.log.records import RecordOrigin
 RECORD_OVERHEAD_BYTES = 130  # of the Python objects for one cached offset, key and value
 CHUNK_OVERHEAD_BYTES = 350
 PREFETCH_BYTES = 4 << 20  # a subqueue stops reading ahead when it has cached this much
+FEW_RECORDS = 8  # looking up this many offsets is cheaper than building a bitmap of them
 
 
 @dataclass(slots=True)
@@ -133,10 +134,13 @@ class Subqueue:
             self._chunks.append(self._new_chunk(group, size, stored_ms))
 
     def fill(self, group: RecordGroup, stored_ms: int) -> None:
-        """Cache the bodies of records that were read again. All of them must be in `uncached`."""
-        self.uncached -= BitMap64(group.offsets)
+        """Cache the bodies of waiting records that were read again. None of them may be cached yet."""
+        if self.uncached:
+            self.uncached -= BitMap64(group.offsets)
         chunk = self._new_chunk(group, sum(map(len, group.values)), stored_ms)
-        self._chunks = deque(sorted([*self._chunks, chunk], key=_Chunk.head))
+        self._chunks.append(chunk)
+        if len(self._chunks) > 1:
+            self._chunks = deque(sorted(self._chunks, key=_Chunk.head))
 
     def take(self, count: int, bytes_max: int) -> RecordGroup:
         """Take cached records from the head: at most `count`, and about `bytes_max` bytes.
@@ -221,7 +225,7 @@ def select(group: RecordGroup, positions: Sequence[int]) -> RecordGroup:
 
 def among(group: RecordGroup, offsets: BitMap64) -> RecordGroup:
     """Return the records of a group that have one of these offsets."""
-    if BitMap64(group.offsets).issubset(offsets):
+    if len(group.offsets) > FEW_RECORDS and BitMap64(group.offsets).issubset(offsets):
         return group
     return select(group, [at for at, offset in enumerate(group.offsets) if offset in offsets])
 

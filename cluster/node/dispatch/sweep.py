@@ -21,7 +21,7 @@ This module does no I/O. `plan` chooses the offsets, `next_range` says which to 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from pyroaring import BitMap64
@@ -101,8 +101,8 @@ class Sweep:
         self.copied_busy: set[int] = set()
         self.counters: Counter[str] = Counter()
 
-    def plan(self, now: float, wall_ms: int) -> None:
-        """Start a pass over each partition that needs one."""
+    def plan(self, now: float, wall_ms: int) -> Iterator[int]:
+        """Start a pass over each partition that needs one. This is a part of the `Review`."""
         rules, old_rules = self._node.rules, self._rules
         # When an operator has purged something, every task must be examined again.
         if rules.purges != old_rules.purges:
@@ -120,9 +120,11 @@ class Sweep:
         self._earlier_positions = {
             assignment: earlier for assignment, earlier in self._earlier_positions.items() if assignment in partitions
         }
-        for assignment, partition in partitions.items():
-            if partition.open and assignment not in self._passes and not partition.is_leaving:
+        for assignment in list(partitions):
+            partition = partitions.get(assignment)
+            if partition is not None and partition.open and assignment not in self._passes and not partition.is_leaving:
                 self._start_pass(assignment, partition, now, wall_ms)
+                yield len(partition.subqueues)
 
     def _start_pass(self, assignment: int, partition: Partition, now: float, wall_ms: int) -> None:
         """Start a pass if the partition has tasks to copy forward, or subqueues that need a sweep."""

@@ -17,7 +17,7 @@ Before a record is delivered or lent, `delivery.py` checks it against the ledger
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import assert_never
@@ -45,6 +45,7 @@ from quorate.cluster.node.dispatch.limiting import Limiting
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
+from quorate.cluster.node.dispatch.review import Review
 from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.dispatch.upkeep import Upkeep
@@ -57,9 +58,6 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 HANDLER_IN_FLIGHT_MAX = 20_000
 BATCH_BYTES = 4 << 20
 UNREADABLE_BATCH = 500
-# The interval between two passes over all queues (`_review_queues`). It grows with the number of queues.
-REVIEW_S = 0.25
-REVIEW_S_PER_QUEUE = 0.0001
 
 
 class TaskQueues:
@@ -80,16 +78,17 @@ class TaskQueues:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
         counters: Event counts by name.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
+        ledger_changed: To be called after the ledger has changed, while `waits_for_orders` is true.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
         self._ledger, self._node = ledger, node
         self._index = Index(cache_bytes)
-        self._dispatcher = Dispatcher()
         self._held = HeldRecords(ledger)  # the records that are held outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
         self._filling = Filling(self._index, self._borrower, node)  # the batches that wait for more tasks
         self._limiting = Limiting(self._index, self._borrower, ledger, node)  # the queues that wait for a limit
+        self._dispatcher = Dispatcher(self._limiting.has_tasks)
         self._lender = Lender(self._index, ledger, node, self._filling, self._limiting)  # the loans to other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
@@ -104,13 +103,14 @@ class TaskQueues:
             self._index, self._held, self._borrower, self._lender, self._limiting, self._sweep, ledger, node
         )
         self._out = self._delivery.out
+        self._review = Review(self._review_queues)
         self.summary = IndexSummary()
         self.counters = self._sweep.counters
         self.open_offsets = self._index.open_offsets
+        self.ledger_changed = self._ordering.poll_soon
         self._rules = node.rules  # the operators' pauses, purges, renames and limits
         self._session = ledger.session
-        self._next_review_s = 0.0
-        self._now, self._wall_ms = 0.0, 0
+        self._now, self._wall_ms, self._is_connected = 0.0, 0, False
         self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
         self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
 
@@ -122,6 +122,11 @@ class TaskQueues:
     def waits_for_limits(self) -> bool:
         """Whether a change in the permits table may let a task start. Any thread may read this."""
         return bool(self._limiting.waiters)
+
+    @property
+    def waits_for_orders(self) -> bool:
+        """Whether any change in the ledger may let a task start. Any thread may read this."""
+        return bool(self._ordering)
 
     @property
     def is_handing_over(self) -> bool:
@@ -136,7 +141,7 @@ class TaskQueues:
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
         """Return how long the caller may sleep before it calls `turn` again, if no event arrives."""
-        if may_dispatch and (self._index.woken or self._limiting.woken):
+        if self._review.is_under_way or (may_dispatch and (self._index.woken or self._limiting.woken)):
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
@@ -210,7 +215,7 @@ class TaskQueues:
         self._delivery.leave_flight(origin, offsets)
         self._delivery.settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
-            self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
+            self._ordering.poll_soon()  # the next task in the order may be able to start now
         return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
@@ -293,8 +298,8 @@ class TaskQueues:
         for ask in self._borrower.expire(now):
             self._delivery.count_in_flight(ask.queue, -ask.tasks)
         self._lender.settle(now)
-        if now >= self._next_review_s:
-            self._review_queues(is_connected=is_connected)
+        self._is_connected = is_connected
+        self._review.advance(now)
         if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
             out.append(RequestPermits(*request))
         out += self._upkeep.progress(now)
@@ -306,23 +311,22 @@ class TaskQueues:
 
     def _refresh_rules(self) -> None:
         if self._node.rules is not self._rules:
-            self._rules, self._next_review_s = self._node.rules, self._now
+            self._rules = self._node.rules
+            self._review.request()
         if (session := self._ledger.session or 0) != self._limiting.account.session:
             for take in self._limiting.open_session(session):
                 self._delivery.put_back(take.records, 0, self._now)
 
-    def _review_queues(self, *, is_connected: bool) -> None:
-        """Remove empty queues from the dispatcher, plan the sweeps and update `summary`."""
-        self._limiting.review()
+    def _review_queues(self) -> Iterator[int]:
+        """Remove empty queues from the dispatcher, plan the sweeps and update `summary`. See `Review`."""
+        yield from self._limiting.review()
         self._wake()
-        self._dispatcher.prune(self._limiting.has_tasks)
+        self._dispatcher.prune()
         self._filling.prune()
-        if is_connected:
-            self._sweep.plan(self._now, self._wall_ms)
-        self.summary = replace(self._upkeep.summary(), limited=self._limiting.counts)
+        if self._is_connected:
+            yield from self._sweep.plan(self._now, self._wall_ms)
+        self.summary = replace((yield from self._upkeep.summary()), limited=self._limiting.counts)
         self.counters["parked_waiting"] = sum(count.held for count in self.summary.counts)
-        queue_count = sum(count.queues for count in self.summary.counts)
-        self._next_review_s = self._now + REVIEW_S + REVIEW_S_PER_QUEUE * queue_count
 
     def _wake(self) -> None:
         """Tell the dispatcher about the queues that may have become able to run."""

@@ -14,19 +14,36 @@ finished.
 from __future__ import annotations
 
 import math
+from collections.abc import Generator
+from dataclasses import dataclass
 
 from quorate.cluster.node.dispatch.held import HELD_RECORD_BYTES, HeldRecords
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
 from quorate.cluster.node.dispatch.lender import Lender, unrecorded
 from quorate.cluster.node.dispatch.ordering import Ordering
-from quorate.cluster.node.load.backlog_counts import add_counts
+from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.values.log.legacy_topics import is_legacy
 from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueCount
 from quorate.cluster.values.log.records import Source
 
 COMMIT_EVERY_S = 0.2
+CHECKPOINTED_QUEUES_MAX = 2000  # after checkpoints of this many queues, the other partitions wait for the next commit
+
+
+@dataclass
+class _Tally:
+    """The fields of a `QueueCount` while they are being added up."""
+
+    lane: str
+    waiting: int = 0
+    dispatched: int = 0
+    held: int = 0
+    queues: int = 0
+    since_ms: int = 0
+    in_doubt: int = 0
+    ordered: int = 0
 
 
 class Upkeep:
@@ -51,52 +68,51 @@ class Upkeep:
             found.append(partitions[assignment].progress(now, is_last=True))
         if now >= self._next_commit_s:
             self._next_commit_s = now + COMMIT_EVERY_S
-            found += (each.progress(now) for each in partitions.values() if not each.is_leaving)
+            queues_left = CHECKPOINTED_QUEUES_MAX
+            for partition in partitions.values():
+                if queues_left > 0 and not partition.is_leaving:
+                    found.append(progress := partition.progress(now))
+                    queues_left -= len(progress.checkpoint.queues) if progress and progress.checkpoint else 0
         return [progress for progress in found if progress is not None]
 
-    def summary(self) -> IndexSummary:
-        """Count the unfinished tasks by handler and kind, and estimate their memory."""
-        counts: dict[tuple[str, str], QueueCount] = {}
-        in_doubt = self._held.in_doubt()
-        for subqueue in self._index.subqueues():
-            origin = subqueue.origin  # identifies the queue and the partition
-            queue = origin.queue
-            if queue == UNREADABLE:  # that queue has the records that are not tasks
-                continue
-            # Tasks that must run in order wait for their predecessors in `Ordering`. The subqueue counts these blocked
-            # tasks as unfinished, but not as waiting.
-            blocked, oldest_ms = self._ordering.waiting_in(origin)  # the time is 0 if none is blocked
-            ready = subqueue.waiting
-            if ready:
-                oldest_ms = min(oldest_ms, subqueue.since_ms) if oldest_ms else subqueue.since_ms
-            waiting = ready + blocked
-            held = self._held.counts.get(origin, 0)
-            unfinished = len(subqueue.open) - subqueue.purged
-            count = QueueCount(
-                queue.handler,
-                queue.kind,
-                queue.lane,
-                waiting=waiting,
-                dispatched=max(0, unfinished - waiting - held),
-                held=held,
-                queues=1,
-                since_ms=oldest_ms,
-                in_doubt=in_doubt.get(origin, 0),
-                ordered=blocked,
-            )
-            handler_kind = queue.handler, queue.kind
-            counts[handler_kind] = _sum(counts[handler_kind], count) if handler_kind in counts else count
+    def summary(self) -> Generator[int, None, IndexSummary]:
+        """Count the unfinished tasks by handler and kind, and estimate their memory. This is a part of the `Review`."""
         read_to_end = [  # legacy topics, in which older versions stored tasks, are not reported
             partition.id.number
             for partition in self._index.partitions.values()
             if not is_legacy(partition.id.topic) and partition.position >= partition.end
         ]
+        tallies: dict[tuple[str, str], _Tally] = {}
+        in_doubt = self._held.in_doubt()
+        for subqueue in list(self._index.subqueues()):
+            queue = subqueue.origin.queue
+            if queue != UNREADABLE:  # that queue has the records that are not tasks
+                name = queue.handler, queue.kind
+                tally = tallies.get(name) or tallies.setdefault(name, _Tally(queue.lane))
+                self._count(subqueue, tally)
+                tally.in_doubt += in_doubt.get(subqueue.origin, 0)
+            yield 1
         return IndexSummary(
-            counts=list(counts.values()),
+            counts=[QueueCount(*name, **vars(tally)) for name, tally in tallies.items()],
             partitions=read_to_end,
             index_bytes=self._index.size_bytes() + HELD_RECORD_BYTES * len(self._held),
             cached_bytes=self._index.cached_bytes + self._ordering.cached_bytes,
         )
+
+    def _count(self, subqueue: Subqueue, tally: _Tally) -> None:
+        # Tasks that must run in order wait for their predecessors in `Ordering`. The subqueue counts these blocked
+        # tasks as unfinished, but not as waiting.
+        blocked, oldest_ms = self._ordering.waiting_in(subqueue.origin)  # the time is 0 if none is blocked
+        if ready := subqueue.waiting:
+            oldest_ms = min(oldest_ms, subqueue.since_ms) if oldest_ms else subqueue.since_ms
+        if 0 < oldest_ms < (tally.since_ms or math.inf):
+            tally.since_ms, tally.lane = oldest_ms, subqueue.origin.queue.lane
+        held = self._held.counts.get(subqueue.origin, 0)
+        tally.waiting += ready + blocked
+        tally.dispatched += max(0, len(subqueue.open) - subqueue.purged - ready - blocked - held)
+        tally.held += held
+        tally.queues += 1
+        tally.ordered += blocked
 
     def _may_hand_over(self, assignment: int) -> bool:
         """Return whether the ledger records every dispatched task of this assignment as claimed or finished."""
@@ -106,10 +122,3 @@ class Upkeep:
             return True
         missing_from_ledger = unrecorded(self._ledger, dispatched_keys)
         return not missing_from_ledger
-
-
-def _sum(first: QueueCount, second: QueueCount) -> QueueCount:
-    """Add two counts, keeping the lane of the one whose oldest task has waited longer."""
-    is_second_older = 0 < second.since_ms < (first.since_ms or math.inf)
-    # `add_counts` keeps the lane of its first argument.
-    return add_counts(second, first) if is_second_older else add_counts(first, second)

@@ -36,6 +36,7 @@ from quorate.cluster.node.dispatch.instructions import (
     Copy,
     Deliver,
     Discard,
+    Effect,
     Instruction,
     Propose,
     RequestPermits,
@@ -158,6 +159,10 @@ class FlowThread:
         """Note that a caller is waiting for a task to finish. For a while, marks are then sent without delay."""
         self._waiters_expected_until = time.monotonic() + WAITERS_EXPECTED_S
 
+    def ledger_changed(self) -> None:
+        if self._queues.waits_for_orders:
+            self._inbox.put(Signal.LEDGER)
+
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks if there is capacity. The delayer is later told to complete or give back each one."""
         self._inbox.put(records)
@@ -250,6 +255,8 @@ class FlowThread:
             case Signal():  # any other signal only wakes the thread
                 if item is Signal.STOP:
                     tasks.stopping(now)
+                elif item is Signal.LEDGER:
+                    queues.ledger_changed()
             case PeerMessage(peer=peer, data=data):
                 self._execute(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
             case RawRecords():  # from `offer_due`
@@ -280,47 +287,57 @@ class FlowThread:
         settled.clear()
 
     def _execute(self, instructions: Sequence[Instruction], now: float) -> None:
-        """Carry out the instructions of `TaskQueues`.
-
-        Records pass through `tasks.classifier`, which decides whether each task needs a claim before it runs.
-        """
-        tasks = self._tasks
+        """Carry out the instructions of `TaskQueues`, in order."""
+        deliveries: list[Deliver] = []
         for instruction in instructions:
-            match instruction:
-                case Deliver(records=records, claims=claims):  # start these tasks on this node
-                    self._queues.counters["delivered"] += len(records.offsets)
-                    self._has_tenants |= bool(records.origin.queue.tenant)
-                    tasks.deliver(tasks.classifier.events(records, claims), now)
-                case Send(peer=peer, data=data):
-                    self._context.ledger.send(peer, data)
-                case Propose(command=command):  # a command for the ledger, whose result is not needed
-                    self._context.ledger.command_future(command)
-                case RequestPermits(number=number, command=command):
-                    self._context.ledger.command_future(command).add_done_callback(partial(self._answered, number))
-                case Progress():  # how far a partition is finished, to be stored in Kafka
-                    self._scanner.save(instruction)
-                case Reread():  # read records from Kafka again
-                    self._scanner.reread(instruction)
-                case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):  # answers `offer_due`
-                    if is_finished:
-                        self._delayer.complete(origin, offsets)
-                    else:
-                        self._delayer.give_back(origin, offsets, instruction.was_dispatched)
-                case Discard(records=records, outcome=outcome):  # tasks that end without running
-                    tasks.deliver(tasks.classifier.discard(records, outcome), now)
-                case Copy(keys=keys, values=values, partition=partition):
-                    # Rewrite queued records at the end of the topic, for example so that Kafka can delete old ones.
-                    topic = tasks_topic(self._context.settings.prefix)
-                    self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
-                case Revoke(assignment_id=assignment_id):  # a partition or a batch of lent tasks is leaving this node
-                    tasks.revoke(assignment_id, now)
-                case Vanished(origin=origin, tasks=count):
-                    _log.warning(
-                        "queued_tasks_deleted topic=%s partition=%d tasks=%d: Kafka no longer has these unfinished records",
-                        *(origin.topic, origin.partition, count),
-                    )
-                case _:
-                    assert_never(instruction)
+            if isinstance(instruction, Deliver):
+                deliveries.append(instruction)
+            else:
+                self._deliver(deliveries, now)
+                self._carry_out(instruction, now)
+        self._deliver(deliveries, now)
+
+    def _deliver(self, deliveries: list[Deliver], now: float) -> None:
+        """Start these tasks on this node, and clear the list. The classifier decides which of them need a claim."""
+        if deliveries:
+            self._queues.counters["delivered"] += sum(len(records.offsets) for records, _ in deliveries)
+            self._has_tenants = self._has_tenants or any(records.origin.queue.tenant for records, _ in deliveries)
+            self._tasks.deliver(self._tasks.classifier.events_of(deliveries), now)
+            deliveries.clear()
+
+    def _carry_out(self, instruction: Effect, now: float) -> None:
+        tasks = self._tasks
+        match instruction:
+            case Send(peer=peer, data=data):
+                self._context.ledger.send(peer, data)
+            case Propose(command=command):  # a command for the ledger, whose result is not needed
+                self._context.ledger.command_future(command)
+            case RequestPermits(number=number, command=command):
+                self._context.ledger.command_future(command).add_done_callback(partial(self._answered, number))
+            case Progress():  # how far a partition is finished, to be stored in Kafka
+                self._scanner.save(instruction)
+            case Reread():  # read records from Kafka again
+                self._scanner.reread(instruction)
+            case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):  # answers `offer_due`
+                if is_finished:
+                    self._delayer.complete(origin, offsets)
+                else:
+                    self._delayer.give_back(origin, offsets, instruction.was_dispatched)
+            case Discard(records=records, outcome=outcome):  # tasks that end without running
+                tasks.deliver(tasks.classifier.discard(records, outcome), now)
+            case Copy(keys=keys, values=values, partition=partition):
+                # Rewrite queued records at the end of the topic, for example so that Kafka can delete old ones.
+                topic = tasks_topic(self._context.settings.prefix)
+                self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
+            case Revoke(assignment_id=assignment_id):  # a partition or a batch of lent tasks is leaving this node
+                tasks.revoke(assignment_id, now)
+            case Vanished(origin=origin, tasks=count):
+                _log.warning(
+                    "queued_tasks_deleted topic=%s partition=%d tasks=%d: Kafka no longer has these unfinished records",
+                    *(origin.topic, origin.partition, count),
+                )
+            case _:
+                assert_never(instruction)
 
     def _answered(self, number: int, future: Future[Any]) -> None:
         has_failed = future.cancelled() or future.exception() is not None

@@ -21,10 +21,10 @@ from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.node.lifecycle.events import CancelsChanged, RecordsArrived, Revoked, Stopping
+from quorate.cluster.node.lifecycle.events import CancelsChanged, Revoked, Stopping
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
 from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR
-from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier, Undecodable
+from quorate.cluster.node.lifecycle.record_classifier import Arrival, RecordClassifier, Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.retries.retry_record import RetryPlanner
@@ -117,7 +117,7 @@ class TasksInFlight:
         if self._cancels.refresh():
             self._driver.handle(CancelsChanged(keys=self._cancels.unwanted()), now)
 
-    def deliver(self, events: Iterable[RecordsArrived | Undecodable], now: float) -> None:
+    def deliver(self, events: Iterable[Arrival], now: float) -> None:
         """Take over the records that `classifier` has decoded."""
         for event in events:
             if isinstance(event, Undecodable):

@@ -16,7 +16,8 @@ A task that must not run, such as one that an operator has purged, gets a `Dispo
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import repeat
+from itertools import chain, groupby, repeat, starmap
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from quorate.cluster.node.lifecycle.events import RecordsArrived
@@ -48,6 +49,7 @@ from quorate.executor import Guarantee, HandlerError, Level, Task
 LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))  # the executor's level for each priority name
 PURGED = Disposal(Outcome.CANCELLED)
 _new = tuple.__new__  # builds a named tuple faster than its constructor
+_HANDLER_AND_TENANT = attrgetter("origin.queue.handler", "origin.queue.tenant")
 
 
 class Undecodable(NamedTuple):
@@ -58,6 +60,9 @@ class Undecodable(NamedTuple):
     reason: str
     origin: RecordOrigin
     offset: int
+
+
+Arrival = RecordsArrived | Undecodable
 
 
 class RecordClassifier:
@@ -72,32 +77,48 @@ class RecordClassifier:
     def __init__(self, terms: HandlerTerms, ledger: LedgerReads, rules: Callable[[], OperatorRules]) -> None:
         self._terms, self._ledger, self._rules = terms, ledger, rules
 
-    def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[RecordsArrived | Undecodable]:
-        """Return the events for a batch. `claims` has the ledger's latest claim on each key that has one."""
-        # Usually no record needs a look of its own, and the batch is decoded in a single pass.
-        keys = decode_keys(records.keys)
-        columns = decode_columns(records.values) if not claims and records.offsets[0] >= records.suspect_below else None
-        is_plain = keys is not None and columns is not None and not self._may_be_purged(records, columns)
-        if keys and columns and is_plain and (terms := self._terms.terms_of(columns.handlers)):
-            return [RecordsArrived(records=_plain_records(records, keys, columns, terms))]
-        return self._classify_individually(records, claims, None)
+    def events_of(self, batches: Iterable[tuple[RawRecords, Mapping[int, Claim]]]) -> list[Arrival]:
+        """Return the `events` of several batches. Similar neighbors, such as those of small tenants, share an event."""
+        found: list[Arrival] = []
+        for _, similar in groupby(batches, _similarity):
+            neighbors = list(similar)
+            joined = self._plain_event(neighbors) if len(neighbors) > 1 else None
+            found += [joined] if joined else chain.from_iterable(starmap(self.events, neighbors))
+        return found
 
-    def discard(self, records: RawRecords, outcome: str) -> list[RecordsArrived | Undecodable]:
+    def events(self, records: RawRecords, claims: Mapping[int, Claim]) -> list[Arrival]:
+        """Return the events for a batch. `claims` has the ledger's latest claim on each key that has one."""
+        event = self._plain_event([(records, claims)])
+        return [event] if event else self._classify_individually(records, claims, None)
+
+    def discard(self, records: RawRecords, outcome: str) -> list[Arrival]:
         """Return the events that give these tasks a final outcome without running them."""
         return self._classify_individually(records, {}, Disposal(Outcome(outcome)))
 
-    def _may_be_purged(self, records: RawRecords, columns: Columns) -> bool:
-        queue, rules = records.origin.queue, self._rules()
-        if rules.is_plain(queue.handler, queue.tenant):
-            return False
-        return rules.is_purged(queue.handler, queue.lane, min(columns.submitted_ms), queue.tenant)
+    def _plain_event(self, similar: Sequence[tuple[RawRecords, Mapping[int, Claim]]]) -> RecordsArrived | None:
+        """Decode batches in a single pass. Return None in the unusual case that a record needs a look of its own."""
+        if any(claims or records.offsets[0] < records.suspect_below for records, claims in similar):
+            return None
+        batches = [records for records, _ in similar]
+        keys = decode_keys(list(chain.from_iterable(records.keys for records in batches)))
+        columns = decode_columns(list(chain.from_iterable(records.values for records in batches)))
+        if keys is None or columns is None or self._may_be_purged(batches, columns):
+            return None
+        terms = self._terms.terms_of(columns.handlers)
+        return RecordsArrived(records=_plain_records(batches, keys, columns, terms)) if terms else None
+
+    def _may_be_purged(self, batches: Iterable[RawRecords], columns: Columns) -> bool:
+        rules = self._rules()
+        named = [each.origin.queue for each in batches if not rules.is_plain(*_HANDLER_AND_TENANT(each))]
+        oldest_ms = min(columns.submitted_ms) if named else 0
+        return any(rules.is_purged(queue.handler, queue.lane, oldest_ms, queue.tenant) for queue in named)
 
     def _classify_individually(
         self, records: RawRecords, claims: Mapping[int, Claim], disposal_of_all: Disposal | None
-    ) -> list[RecordsArrived | Undecodable]:
+    ) -> list[Arrival]:
         origin, rules = records.origin, self._rules()
         evidence = Evidence(self._ledger) if claims else None
-        undecodable: list[RecordsArrived | Undecodable] = []
+        undecodable: list[Arrival] = []
         decoded: list[Record] = []
         for raw_key, value, offset in zip(records.keys, records.values, records.offsets, strict=True):
             try:
@@ -129,6 +150,12 @@ class RecordClassifier:
         return [*undecodable, RecordsArrived(records=decoded)] if decoded else undecodable
 
 
+def _similarity(batch: tuple[RawRecords, object]) -> tuple[str, str, bool]:
+    """Return what batches must have in common to be decoded together."""
+    records, _ = batch
+    return records.origin.queue.handler, records.origin.queue.priority, records.must_claim
+
+
 def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
     options, is_retry = envelope.options, envelope.after > 0
     return _new(
@@ -153,13 +180,13 @@ def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
 
 
 def _plain_records(
-    records: RawRecords, keys: Sequence[int], columns: Columns, terms: Mapping[str, Terms]
+    batches: Sequence[RawRecords], keys: Sequence[int], columns: Columns, terms: Mapping[str, Terms]
 ) -> list[Record]:
-    """Return a `Record` for each task of a batch that was decoded into columns, and thus has no retries or options."""
+    """Return a `Record` for each task of similar batches. They were decoded into columns, so none has options."""
     handlers, kinds, arguments, _ = columns
-    needs_claim = {
-        name: records.must_claim or each.guarantee is not Guarantee.AT_LEAST_ONCE for name, each in terms.items()
-    }
+    origins, _, values, offsets, (must_claim, *_), _, stored_s = zip(*batches, strict=True)
+    sizes = list(map(len, offsets))
+    needs_claim = {name: must_claim or each.guarantee is not Guarantee.AT_LEAST_ONCE for name, each in terms.items()}
     zeros = repeat(0)
     # For speed, the tuples are built by zipping one iterable per field.
     task_columns: tuple[Iterable[Any], ...] = (
@@ -169,10 +196,10 @@ def _plain_records(
         handlers,
         arguments,
         kinds,
-        repeat(LEVELS[records.origin.queue.priority]),
+        repeat(LEVELS[origins[0].queue.priority]),
         zeros,  # lease
         zeros,  # expires_ms
-        repeat(records.stored_s),
+        chain.from_iterable(map(repeat, stored_s, sizes)),
         zeros,  # answered
         repeat(""),  # trace
         repeat(b""),  # metadata
@@ -181,10 +208,10 @@ def _plain_records(
     record_columns: tuple[Iterable[Any], ...] = (
         map(_new, repeat(Task), zip(*task_columns, strict=False)),
         zeros,  # failed_attempt
-        repeat(records.origin),
-        records.offsets,
+        chain.from_iterable(map(repeat, origins, sizes)),
+        chain.from_iterable(offsets),
         map(terms.__getitem__, handlers),
-        records.values,
+        chain.from_iterable(values),
         map(needs_claim.__getitem__, handlers),
         repeat(None),  # disposal
         repeat(()),  # retry_of

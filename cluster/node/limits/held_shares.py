@@ -81,18 +81,9 @@ class HeldShares:
             self._shares = {name: share for name, share in shares.items() if share != NO_SHARE}
         return self._pending is None
 
-    @property
-    def is_unresolved(self) -> bool:
-        """Whether the last request failed, and `resolve` has yet to find out which shares this node now has."""
-        return self._pending is not None
-
     def own_share(self, subject: str) -> Share:
         """Return this node's share of a limit."""
         return self._shares.get(subject, NO_SHARE)
-
-    def names(self) -> list[str]:
-        """Return the subjects of which this node holds or wants a share."""
-        return list(self._shares)
 
     def others(self, subject: str) -> Mapping[int, Share]:
         """Return the other nodes' shares of a limit, by session."""

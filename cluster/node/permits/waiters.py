@@ -82,7 +82,8 @@ class Waiters:
         return len(self._waiters)
 
     def __iter__(self) -> Iterator[Waiter]:
-        return iter(list(self._waiters.values()))
+        """Yield the present waiters, except those that have ended by the time that they are reached."""
+        return (waiter for waiter in list(self._waiters.values()) if self.of(waiter.queue) is waiter)
 
     @property
     def next_poll_s(self) -> float | None:

@@ -65,11 +65,15 @@ def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
 def decode_queue(fields: Any) -> QueueId:
     """Return the queue with these unpacked fields, ignoring any that later versions add. Raises `RecordError`."""
     match fields:
-        case [str(handler), str(kind), str(priority), str(lane), str(tenant), bool(expires), call, *more] if (
-            priority in QUEUES and lane in LANES
+        # Class patterns would take five times as long, and a backlog of small tenants has a header for each task.
+        case [handler, kind, priority, lane, tenant, expires, call, *more] if (
+            type(handler) is type(kind) is type(priority) is type(lane) is type(tenant) is str
+            and type(expires) is bool
+            and priority in QUEUES
+            and lane in LANES
         ):
             is_ordered = more[:1] == [True]  # this field is optional
-            queue = QueueId(handler, kind, priority, lane, tenant, expires, call=None, ordered=is_ordered)
+            queue = QueueId(handler, kind, priority, lane, tenant, expires, None, is_ordered)
             match call:
                 case None:
                     return queue

@@ -39,6 +39,10 @@ class QueueId(NamedTuple):
     call: CallShape | None = None
     ordered: bool = False
 
+    def other_variant(self) -> QueueId:
+        """Return the queue that differs from this one only in `expires`."""
+        return QueueId(*self[:5], not self.expires, *self[6:])
+
 
 UNREADABLE = QueueId("")  # the queue of records that cannot be read as tasks; they go to the dead-letter queue
 OVERFLOW = "*"  # in an index, the tenant of the tasks that are not sorted by tenant yet; no record has it

@@ -83,7 +83,10 @@ def from_keys(keys: Sequence[int]) -> Keys:
 
 def to_list(keys: Keys) -> list[int]:
     """Return the full keys in ascending order."""
-    return [(number << SHARD_BITS) + low for number in sorted(keys) for low in keys[number]]
+    found: list[int] = []
+    for number in sorted(keys):
+        found += map((number << SHARD_BITS).__add__, keys[number].to_array())
+    return found
 
 
 def has(keys: Keys, key: int) -> bool:

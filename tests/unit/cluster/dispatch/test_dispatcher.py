@@ -27,8 +27,8 @@ class Timed(Capacity):
         return self.means_s.get(handler, 0.01)
 
 
-def awake(*queues: QueueId) -> Dispatcher:
-    dispatcher = Dispatcher()
+def awake(*queues: QueueId, empty: Collection[QueueId] = ()) -> Dispatcher:
+    dispatcher = Dispatcher(lambda queue: queue not in empty)
     for queue in queues:
         dispatcher.wake(queue)
     return dispatcher
@@ -109,11 +109,16 @@ def test_an_empty_queue_leaves_its_room_to_the_others_and_is_not_asked_again() -
 
 
 def test_pruning_forgets_queues_without_tasks() -> None:
-    dispatcher = awake(A, B)
-    dispatcher.prune(lambda queue: queue == B)
+    dispatcher = awake(A, B, empty=(empty := {A}))
+    dispatcher.prune()
     assert serve(dispatcher, 4) == {B: 4}
-    dispatcher.prune(lambda _: False)
+    empty.add(B)
+    dispatcher.prune()
     assert not dispatcher
+
+
+def test_a_queue_that_its_turn_has_emptied_is_not_asked_again() -> None:
+    assert serve(awake(A, B, empty={A}), 3, slots=5) == {A: 1, B: 14}
 
 
 @pytest.mark.parametrize("field", ["handler", "kind", "tenant"])

@@ -193,3 +193,22 @@ def test_a_submit_may_have_asked_for_more_and_what_cannot_be_promised_is_buried(
     [record] = world.records((2, values[1]))
     assert (record.disposal.outcome, record.needs_claim) == (Outcome.DEAD, True)
     assert "needs a check" in record.disposal.reason
+
+
+def batch_of(key: int, value: bytes | None = None, **options: object) -> tuple[RawRecords, dict[int, Claim]]:
+    origin = ORIGIN._replace(queue=ORIGIN.queue._replace(tenant=f"t{key}"), partition=key)
+    return RawRecords(origin, [encode_key(key)], [value or task("h")], [10 * key], stored_s=key, **options), {}
+
+
+def test_similar_batches_share_an_event_and_keep_their_origins() -> None:
+    classifier, batches = World().classifier, [batch_of(1), batch_of(2), batch_of(3, must_claim=True)]
+    joined, claimed = classifier.events_of(batches)
+    assert [*joined.records, *claimed.records] == [classifier.events(*each)[0].records[0] for each in batches]
+
+
+@pytest.mark.parametrize("odd", [batch_of(2, b"damaged"), batch_of(2, suspect_below=21), batch_of(4)])
+def test_a_batch_that_needs_its_own_look_gets_it_among_others(odd) -> None:
+    world, batches = World(), [batch_of(1), odd, batch_of(3)]
+    world.rules = OperatorRules(purged_tenants={"t4": 10**13})
+    expected = [event for each in batches for event in world.classifier.events(*each)]
+    assert world.classifier.events_of(batches) == expected

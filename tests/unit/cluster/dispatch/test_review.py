@@ -1,0 +1,43 @@
+"""The periodic pass over a node's queues never keeps other tasks waiting."""
+
+import pytest
+
+from quorate.cluster.node.dispatch.instructions import Deliver
+from quorate.cluster.node.dispatch.review import VISITS_PER_STEP, Review
+from quorate.cluster.values.log.queues import QueueId
+from tests.dispatch.one_node import OneNode, only
+
+pytestmark = pytest.mark.unit
+
+
+def test_a_task_starts_while_many_queues_are_being_reviewed():
+    node, kinds = OneNode(cache_bytes=64 << 20), 2 * VISITS_PER_STEP
+    for number in range(kinds):
+        node.submit(QueueId("many", str(number)))
+    node.state.paused_kinds = set(map(str, range(kinds)))
+    node.queues.turn(*node.time, is_connected=True)
+    assert not node.queues.summary.counts
+    assert node.queues.wait_s(node.now, 1.0, may_dispatch=False) == 0
+
+    node.submit(QueueId("other"))
+    assert [each.records.origin.queue.handler for each in only(Deliver, node.dispatch(1))] == ["other"]
+    for _ in range(4):
+        node.queues.turn(*node.time, is_connected=True)
+    assert sum(count.waiting for count in node.queues.summary.counts) == kinds
+    assert node.queues.wait_s(node.now, 1.0, may_dispatch=False) > 0
+
+
+def test_a_request_during_a_review_starts_another_when_it_has_ended():
+    visited = []
+
+    def visit():
+        for name in "ab":
+            visited.append(name)
+            yield VISITS_PER_STEP
+
+    review = Review(visit)
+    review.advance(0.0)
+    review.request()
+    for _ in range(10):
+        review.advance(0.0)
+    assert visited == ["a", "b", "a", "b"]
