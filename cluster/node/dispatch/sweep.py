@@ -302,6 +302,8 @@ class Sweep:
             # A superseded record of a debounced task must not cancel the task, even if a purge covers that record.
             if key in executed or self._ordering.is_superseded(key, revision_of(group.values[position])):
                 action = _REMOVE
+            elif self._is_busy(key) and not _is_task(group.values[position]):
+                continue  # it is being dead-lettered without a mark, so a copy would be dead-lettered again
             elif not key or key in blocked or self._is_busy(key):
                 action = _KEEP
             else:
@@ -380,6 +382,14 @@ class Sweep:
         self.copies_in_flight.setdefault(subqueue.origin.assignment, BitMap64()).update(group.offsets)
         partition = None if is_legacy(subqueue.origin.topic) else subqueue.origin.partition
         return [Copy(subqueue.origin, group.offsets, group.keys, values, partition)]
+
+
+def _is_task(value: bytes) -> bool:
+    try:
+        decode_envelope(value)
+    except RecordError:
+        return False
+    return True
 
 
 def _may_have_run(claim: Claim | None) -> bool:

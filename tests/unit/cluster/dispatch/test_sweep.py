@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.node.dispatch.instructions import Copy, Deliver, Discard
+from quorate.cluster.node.dispatch.loan_messages import Ask, Holding
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
-from quorate.cluster.values.formats.envelope import decode_envelope
-from quorate.cluster.values.formats.log_record import decode_logged
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.log_record import decode_logged, header_of
 from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.kafka import TOPIC
@@ -118,6 +119,19 @@ def test_tasks_are_copied_forward_when_finished_records_outweigh_them(live: int,
     assert [record for copy in found for record in zip(copy.keys, copy.values, strict=True)] == node.log.records[
         : 2 * copies
     ]
+
+
+def test_a_damaged_record_is_not_copied_while_another_node_dead_letters_it() -> None:
+    node = OneNode(cache_bytes=1 << 30)
+    node.append([(encode_key(1), header_of(A) + b"damaged")])
+    node.state.rules = OperatorRules(paused={"a"})
+    finish_megabytes(node, 20)
+    node.run(9)
+    node.state.rules = OperatorRules()
+    node.receive(Ask(1, A, 1))
+    for _ in range(6):
+        node.receive(Holding([1]))
+        assert not only(Copy, node.run(1))
 
 
 def test_the_copy_of_a_running_task_is_held_until_the_run_ends() -> None:
