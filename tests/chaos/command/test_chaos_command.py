@@ -74,20 +74,16 @@ def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None
     assert {path.name for path in kept.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
 
 
-def test_the_accounts_can_be_stored_in_postgresql(
+def test_accounts_in_postgresql_balance_when_one_of_three_brokers_fails_over(
     kafka_parts: None,
     postgres_server: PostgresServer,  # noqa: F811
     tmp_path: Path,
 ) -> None:
     database = f"postgresql://quorate@/postgres?host={postgres_server.folder}"
-    ended = run_chaos(tmp_path, "--database", database, "--keep", str(tmp_path / "story"))
+    options = "--brokers", "3", "--seed", "61", "--database", database, "--keep", str(tmp_path / "story")
+    ended = run_chaos(tmp_path, *options)
     assert ended.returncode == 0, ended.stdout + ended.stderr
+    assert "fail over a broker" in json.loads(ended.stdout)["faults"]
     balances, transfers = read_bank(sqlite_address(tmp_path / "story" / "accounts.sqlite"))
     assert len(transfers) >= json.loads(ended.stdout)["submits"]["exactly-once"]
     assert sum(balances.values()) == len(balances) * OPENING_CENTS
-
-
-def test_one_of_three_brokers_fails_over(kafka_parts: None, tmp_path: Path) -> None:
-    ended = run_chaos(tmp_path, "--brokers", "3", "--seed", "61")
-    assert ended.returncode == 0, ended.stdout + ended.stderr
-    assert "fail over a broker" in json.loads(ended.stdout)["faults"]

@@ -22,7 +22,7 @@ from tests.chaos.linearizability.key_history import check_keys, key_histories
 from tests.chaos.linearizability.porcupine_checker import check_with_porcupine
 from tests.chaos.linearizability.search import Status
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300), pytest.mark.slow]
+pytestmark = [pytest.mark.chaos, pytest.mark.timeout(900), pytest.mark.slow]
 
 BACK_WITHIN_S = 20.0  # after the last fault: ten election timeouts (9 s), plus up to five process starts
 FAULTS_SHOWN = 3
@@ -32,7 +32,7 @@ def seed_of_this_run() -> int:
     return int(os.environ.get("SEED") or random.SystemRandom().randrange(1 << 32))
 
 
-def storm(directory: Path, *, nodes: int, duration_s: float, pause_s_max: float, every_s: float = 1.2) -> None:
+def storm(directory: Path, *, nodes: int, duration_s: float, pause_s_max: float, every_s: float) -> None:
     seed = seed_of_this_run()
     faults = plan(seed, nodes=nodes, duration_s=duration_s, every_s=every_s, pause_s_max=pause_s_max)
     with KeyGroup(directory, nodes, seed=seed) as group:
@@ -59,14 +59,15 @@ def check_history(calls: list[RecordedCall], runs: list[tuple[int, int]]) -> Non
     assert check_blocks(calls)[:FAULTS_SHOWN] == []
     results = check_keys(calls)
     assert results.faults[:FAULTS_SHOWN] == (), f"{len(results.faults)} of {results.keys} keys are wrong"
-    doubled = [run for run, times in Counter(runs).items() if times > 1]
+    witnessed = Counter(runs)
+    doubled = [run for run, times in witnessed.items() if times > 1]
     assert doubled == [], "the witness heard of an attempt twice"
     unseen = [
         (key, attempt)
         for call in calls
         if call.operation == "execute" and call.returned_ns is not None and "pairs" in call.arguments
         for key, attempt in call.arguments["pairs"]
-        if (key, attempt) not in set(runs)
+        if (key, attempt) not in witnessed
     ]
     assert unseen == [], "an attempt was marked that the witness never heard of"
     answered = Counter(call.operation for call in calls if call.returned_ns is not None)
@@ -90,15 +91,6 @@ def summary(calls: list[RecordedCall]) -> str:
     return f"{len(calls)} calls, {unanswered} unanswered, {dict(kinds)}, claims {dict(claims)}, marks {dict(marks)}"
 
 
-def test_three_nodes_in_a_storm_answer_like_one_ledger(tmp_path: Path) -> None:
-    storm(tmp_path, nodes=3, duration_s=8.0, pause_s_max=4.0)
-
-
-def test_five_nodes_in_a_storm_answer_like_one_ledger(tmp_path: Path) -> None:
-    storm(tmp_path, nodes=5, duration_s=8.0, pause_s_max=4.0)
-
-
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("nodes", [3, 5])
-def test_a_long_storm_with_pauses_beyond_every_lease_changes_nothing(tmp_path: Path, nodes: int) -> None:
+def test_nodes_answer_like_one_ledger_in_a_storm_with_pauses_beyond_every_lease(tmp_path: Path, nodes: int) -> None:
     storm(tmp_path, nodes=nodes, duration_s=150.0, pause_s_max=60.0, every_s=2.0)

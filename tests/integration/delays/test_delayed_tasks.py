@@ -195,11 +195,11 @@ def test_invalid_delay_options_are_refused(harness: ClusterHarness) -> None:
         harness.client.submit("note", "", 0, delay_s=1, when_due="tomorrow")
 
 
-@pytest.mark.parametrize("count", [300, pytest.param(200_000, marks=pytest.mark.timeout(900))])
+@pytest.mark.timeout(900)
 @pytest.mark.slow
-def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_nodes: ClusterHarness, count: int) -> None:
+def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_nodes: ClusterHarness) -> None:
     # Given tasks that pass through the shortest tier and become due over several seconds
-    spread_s = max(4.0, count / 5_000)
+    count, spread_s = 200_000, 40.0
     first_s = time.time() + 15.0 + 2 * spread_s
     due_s = [first_s + spread_s * number / count for number in range(count)]
     tasks = [
