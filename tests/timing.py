@@ -1,23 +1,31 @@
-"""Tests that code contains no wait, for the few cases that no event or virtual clock can show.
+"""Tests of real time, for the few cases that no event or virtual clock can show.
 
-A busy machine can make any single run slow, but a wait in the code makes every run slow. One fast run is therefore
-enough, and a slow one is repeated.
+A busy machine can stall any single run, but a defect in the code affects every run. One undisturbed run is therefore
+enough, and a disturbed one is repeated.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
+
+def first_undisturbed(run: Callable[[], Result], is_undisturbed: Callable[[Result], bool], *, tries: int = 5) -> Result:
+    """Return the result of the first undisturbed run, or fail."""
+    results: list[Result] = []
+    for _ in range(tries):
+        results.append(run())
+        if is_undisturbed(results[-1]):
+            return results[-1]
+    raise AssertionError(f"no try went as it must on an idle machine: {results}")
 
 
 def assert_fast_once(measure_s: Callable[[], float], below_s: float, *, tries: int = 10) -> None:
     """Fail unless `measure_s` returns less than `below_s` in one of the tries."""
-    measured: list[float] = []
-    for _ in range(tries):
-        measured.append(measure_s())
-        if measured[-1] < below_s:
-            return
-    raise AssertionError(f"no try took less than {below_s:g} s: {measured}")
+    first_undisturbed(measure_s, lambda took_s: took_s < below_s, tries=tries)
 
 
 def timed(action: Callable[[], object]) -> Callable[[], float]:

@@ -8,6 +8,7 @@ from quorate.executor import Status
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.http_runner import HTTP
+from tests.contracts.runners.interruptions import start_deaf
 from tests.integration.standalone_executor.executor_harness import await_file
 
 AT_ONCE_S = 3.0  # a thread that heeds nothing is given up after five
@@ -47,8 +48,7 @@ def request_of_a_lease(harness: RunnerHarness, folder: Path) -> None:
 
 @case("A request times out after `timeout_s` without blocking others; the service may continue", only_of=HTTP)
 def too_slow(harness: RunnerHarness, folder: Path) -> None:
-    seq = harness.offer("deaf", str(folder / "started"), str(folder / "go"))
-    await_file(folder / "started")
+    seq = start_deaf(harness, folder)
     assert harness.value("echo", "beside it") == "beside it"
     outcome = harness.outcome(seq, timeout_s=AT_ONCE_S)
     assert outcome.status is Status.TIMED_OUT

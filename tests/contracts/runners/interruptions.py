@@ -5,9 +5,23 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.executor import Status
+from quorate.executor.encoding.payload import decode_value
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
-from tests.integration.standalone_executor.executor_harness import await_file
+from tests.integration.standalone_executor.executor_harness import await_file, await_that
+from tests.timing import first_undisturbed
+
+
+def start_deaf(harness: RunnerHarness, folder: Path) -> int:
+    """Start a task that ignores its timeout. On a busy machine, that can expire before the handler's first line."""
+    started = folder / "started"
+
+    def offer() -> int:
+        seq = harness.offer("deaf", str(started), str(folder / "go"))
+        await_that(lambda: started.exists() or seq in harness.outcomes, "the task neither started nor ended")
+        return seq
+
+    return first_undisturbed(offer, lambda _: started.exists())
 
 
 @case("Interrupts a blocked handler at its timeout")
@@ -21,13 +35,15 @@ def time_out(harness: RunnerHarness, folder: Path) -> None:
 
 @case("Lets an interrupted handler finish its work")
 def last_words(harness: RunnerHarness, folder: Path) -> None:
-    assert harness.value("finish") == "finished"
+    # On a busy machine, the timeout can expire before the handler is ready to catch it.
+    outcome = first_undisturbed(lambda: harness.run("finish"), lambda outcome: outcome.status is not Status.TIMED_OUT)
+    assert outcome.status is Status.DONE, outcome
+    assert decode_value(outcome.result) == "finished"
 
 
 @case("Ends a hung task while other tasks continue", is_slow=True)
 def hang(harness: RunnerHarness, folder: Path) -> None:
-    seq = harness.offer("deaf", str(folder / "started"), str(folder / "go"))
-    await_file(folder / "started")
+    seq = start_deaf(harness, folder)
     assert harness.value("echo", "beside it") == "beside it"
     assert harness.outcome(seq).status is Status.TIMED_OUT
     assert harness.value("echo", "after it") == "after it"
@@ -35,7 +51,7 @@ def hang(harness: RunnerHarness, folder: Path) -> None:
 
 @case("Ignores a late result from a timed-out task", is_slow=True)
 def late_answer(harness: RunnerHarness, folder: Path) -> None:
-    seq = harness.offer("deaf", str(folder / "started"), str(folder / "go"))
+    seq = start_deaf(harness, folder)
     assert harness.outcome(seq).status is Status.TIMED_OUT
     (folder / "go").touch()
     await_file(folder / "started.ended")

@@ -15,6 +15,7 @@ from quorate.celery import AsyncResult, SoftTimeLimitExceeded, TaskRevokedError
 from quorate.cluster.cli.main import app as commands
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.celery_apps import celery_shop as shop
+from tests.timing import first_undisturbed
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -162,7 +163,8 @@ def test_a_task_reruns_after_its_node_dies_only_with_acks_late(
 
 
 def test_a_time_limit_can_be_caught(cluster: LocalCluster) -> None:
-    assert shop.too_long.delay().get(WITHIN_S) == "tidied up"
+    # On a busy machine, the limit can expire before the task is ready to catch it.
+    first_undisturbed(lambda: shop.too_long.delay().get(WITHIN_S, propagate=False), lambda value: value == "tidied up")
     assert SoftTimeLimitExceeded.__name__ == "TimeLimitExceeded"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -39,14 +40,16 @@ class Learning:
             client.close()
         self.cluster.down()
 
-    def run(self, through: str, seconds: float, kind: str = "") -> None:
-        """Submits one task and waits for its end."""
-        client = self.clients[through]
-        client.wait([client.submit("naps", seconds, kind=kind).key], WITHIN_S)
+    def lane_of_a_submit(self, through: str, kind: str = "") -> str:
+        """Submit one task, and return the lane that its record names."""
+        before = self.stored()
+        self.clients[through].submit("naps", LONG_S, kind=kind)
+        [lane] = self.stored() - before
+        return lane
 
-    def stored(self, lane: str) -> int:
-        """Return how many records in the task topic name this lane."""
-        return sum(queue.lane == lane for _, queue, _ in logged_tasks(self._kafka, self.prefix))
+    def stored(self) -> Counter[str]:
+        """Return the number of records in the task topic by lane."""
+        return Counter(queue.lane for _, queue, _ in logged_tasks(self._kafka, self.prefix))
 
     def labels(self, through: str, kind: str = "") -> list[LabelView]:
         return [label for label in self.clients[through].labels() if (label.handler, label.kind) == ("naps", kind)]
@@ -54,22 +57,19 @@ class Learning:
     def learn_on_one(self) -> str:
         """Run long tasks until some node has learned a label, and return that node."""
         first = next(iter(self.clients))
-        for _ in range(7):  # of seven runs on three nodes three are on the same one
-            self.run(first, LONG_S)
-        until(lambda: bool(self.labels(first)), "a node has told its label", WITHIN_S)
+
+        def has_label_after_a_run() -> bool:
+            self.clients[first].submit("naps", LONG_S).wait(WITHIN_S)
+            return bool(self.labels(first))
+
+        until(has_label_after_a_run, "a node has told its label", 3 * WITHIN_S)
         learner = self.labels(first)[0].node
         until(lambda: learner in {one.node for one in self.labels(learner)}, "its own replica has the label", WITHIN_S)
         return learner
 
-    def until_routed(self, through: str, lane: str) -> None:
-        """Submits short runs through this node until one is stored in `lane`."""
-        before = self.stored(lane)
-
-        def is_routed() -> bool:
-            self.run(through, 0.01)
-            return self.stored(lane) > before
-
-        until(is_routed, f"{through} routes to {lane}", WITHIN_S)
+    def pause(self) -> None:
+        """Let no further task run, so that no node learns or changes a label."""
+        next(iter(self.clients.values())).pause("handler:naps")
 
 
 @pytest.fixture
@@ -84,25 +84,22 @@ def learning(tmp_path: Path, kafka: str) -> Iterator[Learning]:
 
 def test_a_label_learned_on_one_node_applies_on_all_and_survives_a_full_restart(learning: Learning) -> None:
     # Given an unlabeled handler, whose tasks go to the default lane
-    assert learning.stored("io-long") == 0
+    assert learning.lane_of_a_submit(next(iter(learning.clients))) == "cpu-short"
     # When one node has learned that it is long
     learner = learning.learn_on_one()
+    learning.pause()
     [label] = [each for each in learning.labels(learner) if each.node == learner]
     assert (label.lane, label.routes) == ("io-long", True)
     assert "200 ms" in label.why
     # Then every node stores its tasks in the lane for long ones, whether it ran any itself or not.
     for node in learning.clients:
-        learning.until_routed(node, "io-long")
+        until(lambda node=node: learning.lane_of_a_submit(node) == "io-long", f"{node} has the label", WITHIN_S)
     # But the label does not apply to another kind of the same handler
-    short = learning.stored("cpu-short")
-    learning.run(learner, 0.01, kind="small")
-    assert learning.stored("cpu-short") == short + 1
+    assert learning.lane_of_a_submit(learner, kind="small") == "cpu-short"
     # When all nodes are stopped and started again.
     learning.stop()
     learning.start()
-    # Then they still know it, before any of them has run one.
-    long = learning.stored("io-long")
-    for number, node in enumerate(learning.clients, 1):
+    # Then they still know it, although none of them has run a task since.
+    for node in learning.clients:
         assert [each.node for each in learning.labels(node)].count(learner) == 1
-        learning.run(node, 0.01)
-        assert learning.stored("io-long") == long + number
+        assert learning.lane_of_a_submit(node) == "io-long"

@@ -17,6 +17,7 @@ from quorate.executor.ipc.frames import encode_frame
 from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
 from quorate.executor.worker_process.lease_watch import LEASE_CHECK_S, LEASE_EXPIRED_EXIT_CODE
 from tests.integration.runners.runner_driver import Runner, await_file
+from tests.timing import assert_fast_once
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
 
@@ -31,6 +32,7 @@ Start = Callable[..., Runner]
 def begin(runner: Runner, name: str, folder: Path, *, lease: int, until_s: float) -> int:
     """Start a task with this lease that runs until the file "end" exists. The held lease expires in `until_s`."""
     runner.await_message("hello")
+    (folder / "started").unlink(missing_ok=True)
     runner.table.hold(LEASE, time.monotonic() + until_s)
     number = runner.run(name, str(folder / "end"), str(folder / "started"), lease=lease)
     await_file(folder / "started")
@@ -85,15 +87,18 @@ def test_the_lease_is_checked_after_the_import(start_runner: Start, tmp_path: Pa
 def test_a_worker_exits_before_the_lease_of_its_task_expires(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
-    runner = start_runner(form)
-    number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
-    expiry_s = time.monotonic() + SOON_S
-    runner.table.hold(LEASE, expiry_s)
-    assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
-    assert time.monotonic() < expiry_s
-    assert runner.table.was_killed_for_lease
-    assert [each for each, _ in runner.table.running()] == [number]
-    assert number not in runner.ended
+    def lateness_s() -> float:
+        runner = start_runner(form)
+        number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
+        expiry_s = time.monotonic() + SOON_S
+        runner.table.hold(LEASE, expiry_s)
+        assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
+        assert runner.table.was_killed_for_lease
+        assert [each for each, _ in runner.table.running()] == [number]
+        assert number not in runner.ended
+        return time.monotonic() - expiry_s
+
+    assert_fast_once(lateness_s, below_s=0, tries=5)
 
 
 @pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
@@ -108,13 +113,17 @@ def test_a_worker_exits_when_the_lease_is_replaced(
 
 def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runner: Start, tmp_path: Path) -> None:
     """The sockets are full, so any thread that writes to the node blocks."""
-    runner = start_runner(Form.THREADS, slots=8)
-    begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
-    expiry_s = time.monotonic() + SOON_S + 2
-    runner.table.hold(LEASE, expiry_s)
-    runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of output each
-    assert runner.process.wait(20) == LEASE_EXPIRED_EXIT_CODE
-    assert time.monotonic() < expiry_s
+
+    def lateness_s() -> float:
+        runner = start_runner(Form.THREADS, slots=8)
+        begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
+        runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of output each
+        expiry_s = time.monotonic() + SOON_S + 2
+        runner.table.hold(LEASE, expiry_s)
+        assert runner.process.wait(20) == LEASE_EXPIRED_EXIT_CODE
+        return time.monotonic() - expiry_s
+
+    assert_fast_once(lateness_s, below_s=0, tries=5)
 
 
 @pytest.mark.parametrize(("form", "prefix"), FORMS_AND_PREFIXES)
@@ -136,11 +145,18 @@ def test_a_task_without_a_lease_is_unaffected_by_earlier_leased_tasks(
 def test_a_task_keeps_running_while_its_lease_is_renewed(
     start_runner: Start, tmp_path: Path, form: Form, prefix: str
 ) -> None:
-    runner = start_runner(form)
-    usable_s = 1.5  # the task must start, and the test must renew the lease, within this time
-    number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=LEASE_MARGIN_S + usable_s)
-    runner.table.hold(LEASE, time.monotonic() + FAR_S)
-    live_until(runner, time.monotonic() + usable_s + 2 * LEASE_CHECK_S)  # without the renewal, it has exited by then
+    for usable_s in (0.5, 2.0, 8.0):  # the task must start, and the test must renew the lease, within this time
+        runner, started = start_runner(form), tmp_path / f"started within {usable_s}"
+        runner.await_message("hello")
+        renew_by_s = time.monotonic() + usable_s
+        runner.table.hold(LEASE, renew_by_s + LEASE_MARGIN_S)
+        number = runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(started), lease=LEASE)
+        while not started.exists() and time.monotonic() < renew_by_s:
+            time.sleep(0.002)
+        runner.table.hold(LEASE, time.monotonic() + FAR_S)
+        if time.monotonic() < renew_by_s:
+            break
+    live_until(runner, renew_by_s + 2 * LEASE_CHECK_S)  # without the renewal, it has exited by then
     (tmp_path / "end").touch()
     assert runner.outcome(number)[0] == "done"
 

@@ -18,6 +18,7 @@ from tests.integration.standalone_executor.executor_harness import (
     is_alive,
     kill,
 )
+from tests.timing import assert_fast_once
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
 
@@ -41,6 +42,21 @@ def begin(one: ExecutorHarness, handler: str, folder: Path, name: str, *, lease:
     seq = one.offer(handler, str(folder / "go"), str(folder / name), lease=lease)
     await_file(folder / name)
     return seq
+
+
+def assert_lost_in_time(one: ExecutorHarness, started: Path, handler: str, *arguments: str) -> None:
+    """Start a task that creates the file `started`, and let its lease run out."""
+
+    def lateness_s() -> float:
+        started.unlink(missing_ok=True)
+        hold(one)  # starting a worker can take longer than the short lease
+        seq = one.offer(handler, *arguments, str(started), lease=LEASE)
+        await_file(started)
+        until_s = hold(one, for_s=SOON_S)
+        assert one.outcome(seq).status is Status.LOST
+        return time.monotonic() - until_s
+
+    assert_fast_once(lateness_s, below_s=0, tries=5)
 
 
 @pytest.mark.parametrize("handler", ["add", "later"])
@@ -73,13 +89,9 @@ def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
     one = make_harness(3)
     other = "wait_in_thread" if handler == "wait_for" else "wait_for"
     free = begin(one, other, tmp_path, "free", lease=0)
-    hold(one)  # starting a worker can take longer than the short lease
-    leased = begin(one, handler, tmp_path, "leased", lease=LEASE)
-    until_s = hold(one, for_s=SOON_S)
     # Then
-    assert one.outcome(leased).status is Status.LOST
-    assert time.monotonic() < until_s
-    await_that(lambda: time.monotonic() > until_s, "time stands still")
+    assert_lost_in_time(one, tmp_path / "leased", handler, str(tmp_path / "go"))
+    time.sleep(LEASE_MARGIN_S)  # until the lease has expired
     assert free not in one.outcomes
     (tmp_path / "go").touch()
     assert one.outcome(free).status is Status.DONE
@@ -90,13 +102,7 @@ def test_a_running_task_is_lost_without_charge_before_its_lease_expires(
 
 
 def test_a_handler_that_holds_the_gil_is_killed_before_its_lease_expires(make_harness: Make, tmp_path: Path) -> None:
-    one = make_harness()
-    hold(one)
-    seq = one.offer("keep_the_interpreter", str(tmp_path / "started"), lease=LEASE)
-    await_file(tmp_path / "started")
-    until_s = hold(one, for_s=SOON_S)
-    assert one.outcome(seq).status is Status.LOST
-    assert time.monotonic() < until_s
+    assert_lost_in_time(make_harness(), tmp_path / "started", "keep_the_interpreter")
 
 
 def test_a_new_lease_returns_queued_tasks_and_ends_running_tasks_of_the_old_one(

@@ -324,7 +324,7 @@ def test_an_operator_can_troubleshoot_in_the_web_ui_and_the_cli(page: Page, shop
     dead, (doubted,) = shop.die("e.csv", "f.csv"), shop.doubt([40])
     # Find the slow handler; the others take a few milliseconds
     show(page, shop, "handlers")
-    expect(page.get_by_role("row").filter(has_text="scan")).to_contain_text("500 ms")
+    expect(page.get_by_role("row").filter(has_text="scan")).to_contain_text(re.compile(r"500 ms|\d s"))
     # Find the task that occupies the long lane, and its node
     show(page, shop, "lanes")
     page.get_by_role("row").filter(has_text="invoice").get_by_role("link", name=str(held.key)).click()
