@@ -2,8 +2,6 @@
 
 Usage: `python -m bench.failover [--json] [--quick]`
 
-The ledger is the state that Raft replicates, and a claim is a write to it that reserves a task for one node.
-
 Three ledger nodes run in separate processes and flush to disk. The leader is repeatedly killed with SIGKILL while each
 of the others requests a claim every 10 ms. The time runs from the signal to the first response to a claim requested
 after it. The killed node is restarted before the next round. Finally, a whole cluster, with Kafka and workers, loses

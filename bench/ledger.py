@@ -2,9 +2,8 @@
 
 Usage: `python -m bench.ledger [--json] [--quick]`
 
-The ledger is the state that Raft replicates. It tracks tasks by key, their integer ID: a *claim* takes the exclusive
-right to run a key, and a *mark* records it as executed. In the names of figures, `_64` and `_1` are the number of
-callers, `_3` is the total of three nodes, and `_1e9` means a ledger with a billion executed keys.
+In the names of figures, `_64` and `_1` are the number of callers, `_3` is the total of three nodes, and `_1e9` means a
+ledger with a billion executed keys.
 
 Three ledger nodes run in separate processes on loopback and flush to disk. The callers are threads of a node's own
 process, as in an application that embeds it. For comparison, each run also measures unmodified (*stock*) pysyncobj and,

@@ -2,8 +2,6 @@
 
 Running a billion tasks would take hours. Instead, the ledger's own tables and storage code write a snapshot into each
 node's directory before its first start. The empty journal there continues after the snapshot.
-
-The ledger is the state that Raft replicates. Among other things, it records the keys (integer IDs) of executed tasks.
 """
 
 from __future__ import annotations

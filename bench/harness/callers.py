@@ -1,4 +1,4 @@
-"""Load generators for the benchmarks of the ledger, which is the state that Raft replicates.
+"""Load generators for the benchmarks of the ledger.
 
 `closed_loop` uses threads that each wait for a response before the next call. `windowed` keeps a fixed number of
 asynchronous calls in flight from one thread.

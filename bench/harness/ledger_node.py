@@ -1,8 +1,5 @@
 """One node of the ledger benchmarks: a `KeyService` process that executes the commands of `node_group.py`.
 
-The ledger is the state that Raft replicates, and `KeyService` is its API. A key is the integer ID of a task. Keys are
-reserved in blocks. A *claim* takes the exclusive right to run a key, and a *mark* records it as executed.
-
 Each line on standard input is a JSON command such as `{"do": "claims", "threads": 64, "seconds": 4}`. It is answered
 with one line of JSON on standard output.
 """

@@ -1,8 +1,7 @@
 """Runs three ledger node processes on loopback, and controls them with JSON lines on standard input and output.
 
-The ledger is the state that Raft replicates. Each process embeds one Raft member and calls it from its own threads. The
-same protocol drives Quorate's nodes (`bench.harness.ledger_node`) and stock pysyncobj (`bench.peers.stock_pysyncobj`),
-so both get the same load.
+Each process embeds one Raft member and calls it from its own threads. The same protocol drives Quorate's nodes
+(`bench.harness.ledger_node`) and stock pysyncobj (`bench.peers.stock_pysyncobj`), so both get the same load.
 """
 
 from __future__ import annotations
