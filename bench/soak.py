@@ -28,6 +28,8 @@ from quorate import Client, DeadFilter, new_task
 SAMPLE_S = 20
 RETENTION_S = 300  # of results and idempotency keys, so that the run reaches a steady state
 GROWTH_MAX = 1.1
+# The ledger removes an expired idempotency key within the next 65,536 submits with one. That must not take the hour.
+UNIQUE_PARTS = 10
 
 Sample = dict[str, float]
 
@@ -45,7 +47,7 @@ def one_second(client: Client, chance: random.Random, repaired: Path) -> tuple[l
         name = chance.randbytes(16).hex()
         tasks += [
             new_task("download", [chance.expovariate(1.0)], tenant=name),
-            new_task("send", [1], unique=name, unique_for_s=RETENTION_S),
+            *(new_task("send", [1], unique=f"{name}/{part}", unique_for_s=RETENTION_S) for part in range(UNIQUE_PARTS)),
             new_task("send", [2], order_key=name[:2]),
             new_task("nothing", [3], delay_s=chance.uniform(1, SAMPLE_S)),
             new_task("nothing", [4], guarantee="at-most-once"),
@@ -82,7 +84,7 @@ def _usage(node: psutil.Process, data_dir: Path) -> Sample:
     workers_bytes = disk_bytes = 0
     for worker in node.children(recursive=True):
         with suppress(psutil.NoSuchProcess):
-            workers_bytes += worker.memory_full_info().pss
+            workers_bytes += worker.memory_info().rss
     for path in data_dir.rglob("*"):
         with suppress(FileNotFoundError):
             disk_bytes += path.stat().st_size
