@@ -178,7 +178,7 @@ def test_another_thread_always_sees_a_claim_or_a_mark(
     for operation in (operations.claim([(5, 0)]), *before):
         ledger.do(operation, session)
     seen: set[bool] = set()
-    sys.setprofile(lambda *_: seen.add(machine.claims.read([5]) != [None] or bool(machine.executed.found([5]))))
+    sys.setprofile(lambda *_: seen.add(machine.claims.read([5]) != [None] or bool(machine.executed.among([5]))))
     try:
         ledger.do(ending, session)
     finally:
