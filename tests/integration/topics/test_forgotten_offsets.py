@@ -41,9 +41,11 @@ def test_after_offsets_expire_new_tasks_start_promptly_and_none_reruns(
         # Given finished tasks, and a consumer group whose offsets have expired
         before = cluster()
         [node] = before.up()["nodes"]
-        with Client(node["api"], timeout_s=60) as client:
-            client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 240)
-        before.down()
+        try:
+            with Client(node["api"], timeout_s=60) as client:
+                client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 240)
+        finally:
+            before.down()
         topic = tasks_topic(topic_prefix)
         lag, deadline = LagReader(kafka, topic, [topic]), time.monotonic() + 120
         while sum(lag.read().values()) < DONE:
