@@ -97,7 +97,8 @@ class Orders:
     def close(self) -> None:
         """Stop writing orders and kill the relay. Unlike `end`, this does not wait for tasks."""
         self._stopping.set()
-        self._thread.join(JOIN_TIMEOUT_S)
+        if self._thread.is_alive():
+            self._thread.join(JOIN_TIMEOUT_S)
         self.kill_relay()
         self._client.close()
 
