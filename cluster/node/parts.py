@@ -270,7 +270,7 @@ class Parts:
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
         waiters = Waiters(ledger.executed, core.is_closing, failed)
-        ledger.on_change = partial(_call_each, waiters.ledger_changed, self._flow.ledger_changed)
+        ledger.on_change = waiters.ledger_changed
         task_states = NodeTasks(  # answers queries about tasks' states and results
             settings.name,
             ledger,
@@ -473,8 +473,3 @@ def _first_unissued_key(ledger: KeyService, timeout_s: float) -> int | None:
     except (ConsensusError, TimeoutError):
         return None
     return ledger.high_water()
-
-
-def _call_each(*functions: Callable[[], None]) -> None:
-    for function in functions:
-        function()

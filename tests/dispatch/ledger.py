@@ -103,7 +103,6 @@ class Replica(KeyReads):
         self._answers: dict[int, Callable[[], None]] = {}
         self._arrival_s: dict[str, float] = {}
         self._applied, self._is_following = 0, False
-        self.on_change: Callable[[], None] = lambda: None
         self._apply()
         world.after(RENEW_S, self._renew, node)
 
@@ -226,4 +225,3 @@ class Replica(KeyReads):
             self._applied += 1
             if self._applied in self._answers:
                 self._answers.pop(self._applied)()
-        self.on_change()

@@ -83,7 +83,7 @@ class Node:
         self.flow._queues._index.cache_bytes = world.scenario.cache_bytes
         self.life, self._deliveries = self.flow._tasks.life, Deliveries(world.ledger.machine)
         self.life.handle = self._handle
-        self.keys.table.on_change, self.keys.on_change = self.keep_soon, self.flow.ledger_changed
+        self.keys.table.on_change = self.keep_soon
         world.after(0.0, self._chores, self)
         self._turn_in(0.0)
 

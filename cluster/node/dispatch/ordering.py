@@ -8,9 +8,9 @@ Suppose that an order is [7, 8, 9]:
 
 1. `Ordering.take` takes the three tasks' records from their queue. It returns 7 to be dispatched. 8 and 9 wait here,
    where they delay no other order.
-2. When the ledger has changed, `Ordering.poll` asks it whether 7 has finished (`Ledger.executed`). Once it has, `poll`
-   puts 8 back at the front of its queue. The tasks cannot overlap, even if the node that runs 7 was suspended, because
-   the ledger records 7 as finished only after every run of it has stopped.
+2. `Ordering.poll` frequently asks the ledger whether 7 has finished (`Ledger.executed`). Once it has, `poll` puts 8
+   back at the front of its queue. The tasks cannot overlap, even if the node that runs 7 was suspended, because the
+   ledger records 7 as finished only after every run of it has stopped.
 
 A submit adds its key to the order, writes the record to Kafka, and then *confirms* the key. Until then, the key is
 stored negated, as in [7, 8, -9], and its task may not start. `order_confirmation.py` takes over if the submit fails.
@@ -43,7 +43,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
-POLL_S = 0.25  # the poll interval while the ledger does not change
+POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
 # Each order with waiting records lengthens the poll interval, and more so if every poll must look up its head again.
 POLL_S_PER_ORDER = 2e-6
 POLL_S_PER_REFRESHED_ORDER = 5e-5
@@ -90,7 +90,8 @@ class Ordering:
         self.scanned = self._confirmation.scanned
         self._closing = BurstClosing()
         self.is_superseded = table.bursts.is_superseded
-        self._polled_s = self._next_poll_s = 0.0
+        self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
+        self._next_poll_s = 0.0
         self._next_review_s = 0.0
         self.cached_bytes = 0
 
@@ -144,9 +145,10 @@ class Ordering:
         for origin in [origin for origin in self._records if origin.assignment == assignment]:
             self.remove(origin, list(self._records[origin]))
 
-    def poll_soon(self) -> None:
-        """Poll as soon as the cost of a poll allows, because an order may have advanced."""
-        self._next_poll_s = min(self._next_poll_s, self._polled_s + self._poll_cost_s())
+    def poll_soon(self, now: float) -> None:
+        """Poll soon, because an ordered task has just finished on this node."""
+        self._changed_s = now
+        self._next_poll_s = min(self._next_poll_s, now + self._poll_cost_s())
 
     def poll(self, now: float) -> list[Propose]:
         """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
@@ -166,6 +168,7 @@ class Ordering:
         advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
         heads = [self._refresh_head(order) for order in {*advanced, *self._orders_to_refresh}]
         for origin, records in self._remove_keys(heads).items():
+            self._changed_s = now
             uncached_offsets = [offset for offset, record in records.items() if not record.value]
             self._index.give_back(origin, uncached_offsets)  # their values will be read from Kafka again
             cached_rows = sorted(
@@ -173,7 +176,8 @@ class Ordering:
             )
             if cached_rows:
                 self._index.restore(origin, RecordGroup(origin.queue, *zip(*cached_rows, strict=True)), now)
-        self._polled_s, self._next_poll_s = now, now + POLL_S + self._poll_cost_s()
+        # Back off with the time since the last change, and poll less often the more orders there are.
+        self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
 
     def _poll_cost_s(self) -> float:
         """Return the time to add to the poll interval, which grows with the work that a poll takes."""
@@ -214,11 +218,12 @@ class Ordering:
                 continue
             self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms, revision))
             self._start_watching(order, head)
-            self.poll_soon()  # the ledger may have changed since `head` was read, without waking this thread
             if is_open:
                 self._closing.add(order, key, revision)
+                self.poll_soon(now)
             elif key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
                 self._confirmation.notice((order, key), now)
+                self.poll_soon(now)
         if superseded_offsets:
             self._index.complete(records.origin, superseded_offsets)
         return records.only(ready_positions)

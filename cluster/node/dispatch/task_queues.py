@@ -78,7 +78,6 @@ class TaskQueues:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
         counters: Event counts by name.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
-        ledger_changed: To be called after the ledger has changed, while `waits_for_orders` is true.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
@@ -107,7 +106,6 @@ class TaskQueues:
         self.summary = IndexSummary()
         self.counters = self._sweep.counters
         self.open_offsets = self._index.open_offsets
-        self.ledger_changed = self._ordering.poll_soon
         self._rules = node.rules  # the operators' pauses, purges, renames and limits
         self._session = ledger.session
         self._now, self._wall_ms, self._is_connected = 0.0, 0, False
@@ -122,11 +120,6 @@ class TaskQueues:
     def waits_for_limits(self) -> bool:
         """Whether a change in the permits table may let a task start. Any thread may read this."""
         return bool(self._limiting.waiters)
-
-    @property
-    def waits_for_orders(self) -> bool:
-        """Whether any change in the ledger may let a task start. Any thread may read this."""
-        return bool(self._ordering)
 
     @property
     def is_handing_over(self) -> bool:
@@ -215,7 +208,7 @@ class TaskQueues:
         self._delivery.leave_flight(origin, offsets)
         self._delivery.settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
-            self._ordering.poll_soon()  # the next task in the order may be able to start now
+            self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
         return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:

@@ -159,10 +159,6 @@ class FlowThread:
         """Note that a caller is waiting for a task to finish. For a while, marks are then sent without delay."""
         self._waiters_expected_until = time.monotonic() + WAITERS_EXPECTED_S
 
-    def ledger_changed(self) -> None:
-        if self._queues.waits_for_orders:
-            self._inbox.put(Signal.LEDGER)
-
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks if there is capacity. The delayer is later told to complete or give back each one."""
         self._inbox.put(records)
@@ -255,8 +251,6 @@ class FlowThread:
             case Signal():  # any other signal only wakes the thread
                 if item is Signal.STOP:
                     tasks.stopping(now)
-                elif item is Signal.LEDGER:
-                    queues.ledger_changed()
             case PeerMessage(peer=peer, data=data):
                 self._execute(queues.receive(peer, data, now, wall_ms, may_lend=self._is_connected), now)
             case RawRecords():  # from `offer_due`

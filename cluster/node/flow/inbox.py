@@ -27,7 +27,6 @@ SCANS_MAX = 24  # the log scanner pauses while this many of its batches are in t
 
 class Signal(enum.Enum):
     WAKE = "wake"  # something has changed that the flow thread checks on every pass
-    LEDGER = "ledger"  # the local replica has applied entries
     STOP = "stop"  # the node is stopping, so nothing starts any more
 
 
