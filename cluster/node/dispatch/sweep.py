@@ -302,7 +302,7 @@ class Sweep:
             # A superseded record of a debounced task must not cancel the task, even if a purge covers that record.
             if key in executed or self._ordering.is_superseded(key, revision_of(group.values[position])):
                 action = _REMOVE
-            elif self._is_busy(key) and not _is_task(group.values[position]):
+            elif self._is_busy(key) and not (key and _is_task(group.values[position])):
                 continue  # it is being dead-lettered without a mark, so a copy would be dead-lettered again
             elif not key or key in blocked or self._is_busy(key):
                 action = _KEEP

@@ -8,7 +8,7 @@ from quorate.cluster.node.dispatch.instructions import Copy, Deliver, Discard
 from quorate.cluster.node.dispatch.loan_messages import Ask, Holding
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import decode_logged, header_of
 from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
@@ -121,9 +121,12 @@ def test_tasks_are_copied_forward_when_finished_records_outweigh_them(live: int,
     ]
 
 
-def test_a_damaged_record_is_not_copied_while_another_node_dead_letters_it() -> None:
+@pytest.mark.parametrize(
+    ("key", "value"), [(encode_key(1), b"damaged"), (b"no key", encode_envelope(Envelope(handler="a", arguments=b"")))]
+)
+def test_a_damaged_record_is_not_copied_while_another_node_dead_letters_it(key: bytes, value: bytes) -> None:
     node = OneNode(cache_bytes=1 << 30)
-    node.append([(encode_key(1), header_of(A) + b"damaged")])
+    node.append([(key, header_of(A) + value)])
     node.state.rules = OperatorRules(paused={"a"})
     finish_megabytes(node, 20)
     node.run(9)
