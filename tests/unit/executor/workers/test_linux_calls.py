@@ -45,6 +45,7 @@ def test_a_mapped_file_is_not_memory_of_the_process() -> None:
         with mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED, mmap.PROT_READ) as mapped:
             assert sum(mapped[place] for place in range(0, len(mapped), 4096)) == 0
             assert resident_bytes(os.getpid()) - before < 20 * MB
-    kept = bytearray(os.urandom(MB)) * 50
-    assert resident_bytes(os.getpid()) - before > 40 * MB
-    del kept
+    # An ordinary allocation could reuse pages that earlier tests have freed, which are already resident.
+    with mmap.mmap(-1, 100 * MB, mmap.MAP_PRIVATE) as private:
+        private[::4096] = b"x" * (len(private) // 4096)
+        assert resident_bytes(os.getpid()) - before > 80 * MB
