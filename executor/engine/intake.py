@@ -114,7 +114,8 @@ class Intake:
     def room(self, lane: Lane) -> int:
         """Return how many more tasks the lane wants."""
         with self._changed:
-            return max(0, self._rooms.get(lane, 0) - self._unaccounted) if self.is_open else 0
+            wanted = self._rooms.get(lane, 0) - self._unaccounted if self.is_open else 0
+            return max(0, min(wanted, HELD_TASKS_MAX - self.unfinished_tasks))
 
     def rooms(self) -> dict[Lane, int]:
         return {lane: self.room(lane) for lane in Lane}

@@ -91,6 +91,12 @@ def test_above_its_bound_it_takes_none_of_an_offer(intake: Intake) -> None:
     intake.offer(tasks(5))
 
 
+def test_room_never_exceeds_what_an_offer_would_accept(intake: Intake) -> None:
+    intake.offer(tasks(HELD_TASKS_MAX - 3))
+    intake.publish({Lane.CPU_SHORT: 1_000}, accepted=HELD_TASKS_MAX - 3, ended=0)
+    assert intake.room(Lane.CPU_SHORT) == 3
+
+
 def test_who_may_wait_waits_until_enough_has_ended(intake: Intake) -> None:
     intake.offer(tasks(HELD_TASKS_MAX))
     waiter = threading.Thread(target=intake.offer, args=(tasks(3),), kwargs={"wait": True})
