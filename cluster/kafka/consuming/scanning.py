@@ -17,10 +17,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from itertools import groupby
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, Message, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.opening import epoch_of
@@ -38,6 +39,7 @@ SCAN_PROPERTIES = {
 }
 POLL_S = 0.05  # short, because a poll returns early for a record, but not for a newly opened partition
 IDLE_S = 1.0
+METADATA_S = 0.25
 BACKOFF_S = 0.002, 0.05  # the first and the longest wait while the inbox is full
 MISSING = {KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError._UNKNOWN_TOPIC, KafkaError._UNKNOWN_PARTITION}
 
@@ -86,6 +88,10 @@ class Scan:
         if new is not old:
             if gone := [TopicPartition(*key) for key, log in old.items() if new.get(key) is not log]:
                 consumer.incremental_unassign(gone)
+            # Without a topic's metadata, librdkafka would not fetch until its next check of all topics, once a second.
+            for topic in {topic for topic, _ in new} - {topic for topic, _ in old}:
+                with suppress(KafkaException):
+                    consumer.list_topics(topic, timeout=METADATA_S)
             if added := [log for key, log in new.items() if old.get(key) is not log]:
                 consumer.incremental_assign([TopicPartition(*log.id, log.unverified_offset or 0) for log in added])
             self._assigned = new
