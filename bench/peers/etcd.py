@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import os
 import shutil
 import subprocess
 import time
@@ -107,7 +108,7 @@ class EtcdGroup:
         """Return a member's `etcdctl endpoint status`, or None if it does not respond."""
         command = ["etcdctl", "--endpoints", address, "endpoint", "status", "--write-out", "json"]
         done = subprocess.run(
-            command, env={"ETCDCTL_API": "3", "PATH": "/usr/local/bin:/usr/bin:/bin"}, capture_output=True, check=False
+            command, env={"ETCDCTL_API": "3", "PATH": os.environ["PATH"]}, capture_output=True, check=False
         )
         if done.returncode != 0:
             return None
