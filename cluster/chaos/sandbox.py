@@ -40,7 +40,6 @@ POLL_S = 0.1
 LARGE_SUBMIT_TIMEOUT_S, LARGE_TASK_BYTES = 2.0, 100_000
 FEW_DESCRIPTORS = 3  # only stdin, stdout and stderr
 LEDGER = "ledger"  # subdirectory of a node's data directory
-LOG_RESERVE_BYTES = 1 << 13  # how much `node.log` may still grow after `fail_disk`
 
 
 class Sandbox:
@@ -136,16 +135,6 @@ class Sandbox:
             self._expected_exits[name] = self._pid(name)
             self.signal([name], SIGABRT)  # makes the node dump the stack of each thread into its log
             raise
-
-    def fail_disk(self, name: str) -> None:
-        """Make the node's journal writes fail by limiting its file size. Its log can still record why it exits."""
-        process, folder = self._process(name), self._folder(name)
-        if process is not None:
-            journal_bytes = max(file.stat().st_size for file in (folder / LEDGER).glob("journal-*"))
-            size_bytes = max(journal_bytes, (folder / "node.log").stat().st_size + LOG_RESERVE_BYTES)
-            with suppress(psutil.NoSuchProcess):
-                _, hard_limit = process.rlimit(psutil.RLIMIT_FSIZE)
-                process.rlimit(psutil.RLIMIT_FSIZE, (size_bytes, hard_limit))
 
     def limit_descriptors(self, name: str) -> None:
         """Prevent the node from opening files and connections, even after it closes some. Open ones keep working."""

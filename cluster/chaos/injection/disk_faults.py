@@ -22,27 +22,6 @@ NO_MAINTENANCE = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FailDisk:
-    """Makes ledger writes fail with a file size limit. The node must exit, and is restarted without the limit."""
-
-    name: str
-    target: Target = Target.NODE
-    lasts_s: tuple[float, float] = DOWN_S
-    recovery_s: float = 3.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
-
-    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
-        for name in names:
-            sandbox.fail_disk(name)
-
-    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
-        try:
-            sandbox.await_exits(names)
-        finally:
-            sandbox.start(names)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class RefuseWrites:
     """Makes ledger writes fail with `write_errno`, or flushes with `flush_errno`.
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 import signal
 
-from quorate.cluster.chaos.injection.disk_faults import CorruptDisk, DegradeDisk, FailDisk, RefuseWrites, WipeDisk
+from quorate.cluster.chaos.injection.disk_faults import CorruptDisk, DegradeDisk, RefuseWrites, WipeDisk
 from quorate.cluster.chaos.injection.faults import (
     DELAYED,
     INSTANT,
@@ -66,7 +66,7 @@ KINDS: tuple[Fault, ...] = (
     DisruptNetwork(name="lose packets of all nodes", target=Target.ALL_NODES, rule=LOSSY),
     DisruptNetwork(name="throttle a node", target=Target.NODE, rule=THROTTLED),
     ResetConnections(name="reset all connections"),
-    FailDisk(name="fail the disk of a node"),
+    RefuseWrites(name="fail the disk of a node", write_errno=errno.EIO),
     RefuseWrites(name="fail the disk of the leader at a flush", flush_errno=errno.EIO, target=Target.LEADER),
     RefuseWrites(name="turn the disk of a node read-only", write_errno=errno.EROFS),
     WipeDisk(name="wipe the disk of a node"),
