@@ -33,6 +33,7 @@ class LabelRow:
         reported: The lane and form that were last reported to the scheduler.
         observed_s: The time of the latest measurement.
         estimate_s: The expected run time, or `None` if nothing has been measured.
+        failure_share: A moving average of the share of runs that did not succeed.
         runs_per_s: A moving average of the rate of runs.
         runs_counted: The total number of runs when `runs_per_s` was last updated.
         is_warned: Whether a warning was logged that the measurements contradict the handler's declared lane.
@@ -42,6 +43,7 @@ class LabelRow:
     reported: tuple[Lane, Form]
     observed_s: float
     estimate_s: float | None = None
+    failure_share: float = 0.0
     runs_per_s: float = 0.0
     runs_counted: int = 0
     is_warned: bool = False

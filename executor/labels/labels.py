@@ -39,6 +39,10 @@ RATE_WEIGHT = 0.5  # weight of the latest `CUTOFF_TICK_S` in the moving average 
 LOAD_SAMPLES = 20  # a handler with fewer samples does not influence the cutoff
 SLOTS_FIRST = {Resource.CPU: 3, Resource.IO: 32}  # the number of worker slots to assume until `resize` is called
 
+# A failed run costs about this much more than its measured time: for its traceback, and for storing and claiming its
+# retry. If admission ignored that, other tasks would wait behind a thousand runs that fail immediately.
+FAILURE_S = 0.0005
+FAILURE_WINDOW_RUNS = 32
 BATCH_S = 0.002  # target run time of the tasks that are sent to a runner in one message
 BATCH_TASKS_MAX = 256
 WARN_SAMPLES = 100  # needed before measurements can contradict a declared lane
@@ -121,14 +125,14 @@ class Labels:
         """
         return "" if self._rows.is_shared(handler, kind) else kind
 
-    def mean_s(self, handler: str, kind: str) -> float | None:
-        """Return a task's expected run time in seconds, or `None` if it is unknown.
+    def mean_s(self, handler: str, kind: str, *, failure_s: float = FAILURE_S) -> float | None:
+        """Return a task's expected run time in seconds, with the cost of its failure, or `None` if it is unknown.
 
         For a batch handler, this is the time of one call divided by the declared batch size.
         """
         row = self._rows.find(handler, kind)
         if row is not None and row.estimate_s is not None:
-            run_s = row.estimate_s
+            run_s = row.estimate_s + row.failure_share * failure_s
         elif (peer := self._peers.get((handler, kind))) is not None:
             run_s = peer.mean_s
         else:
@@ -145,7 +149,7 @@ class Labels:
         row = self._rows.find(handler, kind)
         if row is not None and row.classifier.overran_recently:
             return 1
-        mean_s = self.mean_s(handler, kind)
+        mean_s = self.mean_s(handler, kind, failure_s=0.0)  # smaller messages would only make failures dearer
         if mean_s is None or self.is_unknown(handler, kind) or self.lane(handler, kind).is_long:
             return 1
         declared = self._handlers.get(handler)
@@ -164,10 +168,13 @@ class Labels:
     # Events. Each returns the labels whose lane or form has changed. If a returned label has no kind, the change also
     # applies to the kinds that share the handler's row.
 
-    def observe(self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float) -> list[Label]:
-        """Record `count` finished runs, of which `samples` were measured."""
+    def observe(
+        self, handler: str, kind: str, samples: Sequence[Sample], count: int, now: float, *, unsuccessful: int = 0
+    ) -> list[Label]:
+        """Record `count` finished runs, of which `samples` were measured and `unsuccessful` did not succeed."""
         row = self._rows.own(handler, kind) or self._new_or_shared_row(handler, kind, now)
         row.observed_s = now
+        row.failure_share += (unsuccessful - count * row.failure_share) / max(count, FAILURE_WINDOW_RUNS)
         classifier = row.classifier
         runs = count if self.batching(handler) is None else len(samples)  # every call is measured once
         changed = classifier.observe(samples, runs, now, self._cutoffs[classifier.resource])

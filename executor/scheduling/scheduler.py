@@ -283,7 +283,8 @@ class Scheduler:
         `kind` is the kind that the runs belong to. `unsuccessful` of them failed or were interrupted.
         """
         self.tally.ran(handler, samples, count)
-        self._apply_label_changes(self.labels.observe(handler, kind, samples, count, now), now)
+        changes = self.labels.observe(handler, kind, samples, count, now, unsuccessful=unsuccessful)
+        self._apply_label_changes(changes, now)
         if count > unsuccessful and self.backlog.outages.call_succeeded(handler):
             self._outage_changed(handler, "full batches", "a call has succeeded", now)
         queue = self.backlog.find(handler, kind)

@@ -48,6 +48,16 @@ def surplus(desk: Desk, checks: tuple[str, ...] = ()) -> list[int]:
     return [task.seq for task in desk.core.view.take_surplus(desk.now, checks)]
 
 
+def test_runs_that_fail_immediately_have_less_room_until_they_succeed_again() -> None:
+    desk = desk_of(brief_s=0.00001)
+    healthy_room, healthy_message = capacity(desk).room("brief"), desk.core.labels.batch_tasks("brief", "")
+    desk.core.measured("brief", "", [], 100, desk.now, unsuccessful=100)
+    assert 100 < capacity(desk).room("brief") < healthy_room / 10
+    assert desk.core.labels.batch_tasks("brief", "") == healthy_message
+    desk.core.measured("brief", "", [], 100, desk.now)
+    assert capacity(desk).room("brief") == healthy_room
+
+
 def test_long_tasks_have_room_only_outside_the_reserve() -> None:
     desk = desk_of(LONG)
     assert capacity(desk).room("long") == 2
