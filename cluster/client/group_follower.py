@@ -84,12 +84,16 @@ class GroupFollower:
         started_at = self.now()
         finished_counts = TaskCounts()
         unfinished = self._all_parts
-        while True:
-            counts, unfinished = yield from self._count_parts(unfinished, started_at + timeout_s + ANSWER_GRACE_S)
+        while unfinished:
+            # Each unfinished key costs the node time, so ask only about the first part. The timeout reports on all.
+            asked_count = 1 if self.now() - started_at < timeout_s else len(unfinished)
+            asked, unasked = unfinished[:asked_count], unfinished[asked_count:]
+            counts, still_open = yield from self._count_parts(asked, started_at + timeout_s + ANSWER_GRACE_S)
             finished_counts = _sum(finished_counts, _only_finished(counts))
-            if not unfinished:
-                return finished_counts
-            yield from self._pause(started_at, timeout_s, counts.total - counts.finished, _keys(unfinished))
+            unfinished = still_open + unasked
+            if still_open and (not unasked or self.now() - started_at < timeout_s):
+                yield from self._pause(started_at, timeout_s, counts.total - counts.finished, _keys(unfinished))
+        return finished_counts
 
     def next_ended(self, remaining: RemainingTasks, timeout_s: float) -> Steps[list[EndedTask]]:
         """Wait for some `remaining` tasks to finish, remove them and return their outcomes. Raises as `wait` does."""

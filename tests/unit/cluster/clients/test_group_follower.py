@@ -107,6 +107,20 @@ def test_more_tasks_than_one_call_takes_are_counted_together(node: Node) -> None
     assert node.asked == ["Count", "Count"]
 
 
+def test_a_wait_polls_one_part_at_a_time_but_its_timeout_counts_all(node: Node) -> None:
+    node.done(COUNT_KEYS_MAX + 5)
+    with pytest.raises(WaitTimeout, match=f"{COUNT_KEYS_MAX + 9} of {COUNT_KEYS_MAX + 10} tasks"):
+        node.run(GroupFollower(node.talk, range(1, COUNT_KEYS_MAX + 11)).wait(0.03))
+    assert node.asked == ["Count"] * 4  # the first part at 0 and 20 ms, and both at the deadline
+
+
+def test_a_wait_adds_up_the_outcomes_of_all_parts(node: Node) -> None:
+    last = COUNT_KEYS_MAX + 2
+    node.ends = dict.fromkeys(range(1, last), TaskStatus(key=1, state=TaskState.DONE))
+    node.ends_at = {0.1: TaskStatus(key=last, state=TaskState.DEAD)}
+    assert node.run(GroupFollower(node.talk, range(1, last + 1)).wait(60.0)) == TaskCounts(done=last - 1, dead=1)
+
+
 def test_who_waits_hears_how_all_ended(node: Node) -> None:
     node.done(1)
     node.ends_at = {3.0: TaskStatus(key=2, state=TaskState.DEAD), 9.0: TaskStatus(key=3, state=TaskState.DONE)}
