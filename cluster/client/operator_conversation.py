@@ -38,6 +38,7 @@ from quorate.cluster.values.views import (
 
 REPORT_TIMEOUT_S = 2.0  # a dead host must not hold up the other nodes' reports
 DEAD_TASKS_PER_CALL = 1000
+SETTLED_TASKS_PER_CALL = 4000  # each call connects to Kafka, and waits for it and for the ledger twice
 
 Answer = TypeVar("Answer")
 
@@ -106,7 +107,7 @@ class OperatorConversation(Conversation):
 
     def settle_dead(self, verb: str, chosen: DeadFilter, cursor: str, who: str, timeout_s: float) -> Steps[SettledPage]:
         """Retry or discard one page of dead tasks. An unanswered call is safe to repeat."""
-        fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
+        fields = {"filter": chosen, "cursor": cursor, "limit": SETTLED_TASKS_PER_CALL}
         return self.ask("SettleDead", timeout_s, verb=verb, who=who, **fields)
 
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:

@@ -53,6 +53,7 @@ _log = logging.getLogger(__name__)
 
 SCAN_S = 3.0  # the longest that one call scans
 PAGE_TASKS_MAX = 1000
+SETTLED_TASKS_MAX = 4000  # per page of a retry or discard
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 CATCH_UP_S = 2.0
 # When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
@@ -101,7 +102,7 @@ class DeadTasks:
     ) -> DeadPage:
         self._prepare(dead_filter, cursor, timeout_s)
         scan = None if cursor else self._newest(dead_filter, newest, timeout_s)
-        scan = scan or self._scan(dead_filter, cursor, limit, timeout_s)
+        scan = scan or self._scan(dead_filter, cursor, min(limit, PAGE_TASKS_MAX), timeout_s)
         views = [one.view if with_arguments else replace(one.view, arguments=None) for one in scan.found]
         return DeadPage(
             tasks=tuple(views), cursor=scan.cursor, looked=scan.looked, total=scan.total, omitted=scan.omitted
@@ -121,6 +122,7 @@ class DeadTasks:
         deadline = time.monotonic() + timeout_s
         bulk = BulkSettlement.from_cursor(cursor, int(time.time() * 1000))
         self._prepare(dead_filter, bulk.position, timeout_s)
+        limit = min(limit, SETTLED_TASKS_MAX)
         scan = self._scan(dead_filter, bulk.position, limit, timeout_s, submitted_before_ms=bulk.started_ms)
         views = [
             SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
@@ -202,7 +204,7 @@ class DeadTasks:
     ) -> _ScanResult:
         """Search the topic from `cursor` until the page is full or time is up. Raises `Unavailable`."""
         until = time.monotonic() + min(SCAN_S, timeout_s / 2)
-        search = self._search(dead_filter, max(1, min(limit, PAGE_TASKS_MAX)), submitted_before_ms)
+        search = self._search(dead_filter, max(1, limit), submitted_before_ms)
         # If the filter names keys or places, start at their known offsets instead of reading everything.
         named = [*self._results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
         start_offsets = first_offsets(named) if search.names_records else None

@@ -12,6 +12,7 @@ import pytest
 
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
+from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -199,9 +200,9 @@ def test_a_dead_retry_names_its_original_task(harness: ClusterHarness, tmp_path:
 
 def test_a_bulk_discard_is_paged_and_survives_a_restart(harness: ClusterHarness, tmp_path: Path) -> None:
     # Given
-    keys = harness.kill_tasks(tmp_path / "pump", 2100)
+    keys = harness.kill_tasks(tmp_path / "pump", 2 * SETTLED_TASKS_PER_CALL + 100)
     [page] = harness.client.dead(DeadFilter(handler="fails"), newest=5)
-    assert (len(page.tasks), page.omitted) == (5, 2095)
+    assert (len(page.tasks), page.omitted) == (5, len(keys) - 5)
     assert sorted(one.died_ms for one in page.tasks) == sorted(one.died_ms for one in harness.dead())[-5:]
     # When
     pages = list(harness.client.settle_dead("discard", DeadFilter(handler="fails")))

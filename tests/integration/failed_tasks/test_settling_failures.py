@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.operator_conversation import DEAD_TASKS_PER_CALL
+from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
 from tests.waiting import leader_of, until
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slo
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 60.0
 VALUES = 150
-DEAD = 3 * DEAD_TASKS_PER_CALL
+DEAD = 2 * SETTLED_TASKS_PER_CALL + 100
 
 
 class Group:
