@@ -79,6 +79,17 @@ class KeyReads:
         """
         return self._started().ledger.executed.tally(arguments.bounds(keys))
 
+    def count_outcomes(self, keys: Sequence[int]) -> dict[Outcome, int]:
+        """Count the outcomes of many keys that are too scattered for `KeyService.tally`.
+
+        Args:
+            keys: The keys, in any order. A repeated key counts once.
+
+        Returns:
+            The number of keys per `Outcome`. Keys that have not been executed are not counted.
+        """
+        return self._started().ledger.executed.count_outcomes(arguments.keys(keys))
+
     def high_water(self) -> int:
         """Return the lowest key that has not been reserved, according to the local replica."""
         return self._started().ledger.blocks.next_key

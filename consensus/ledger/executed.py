@@ -22,6 +22,7 @@ from quorate.consensus.ledger.packed.sharded_bitmap import (
     ShardedBitmap,
     count,
     difference,
+    from_keys,
     from_ranges,
     to_list,
 )
@@ -81,9 +82,15 @@ class Executed:
         """
         keys = from_ranges(bounds)
         executed = self._all.common(keys)
+        return self._by_outcome(executed), to_list(difference(keys, executed))
+
+    def count_outcomes(self, keys: Sequence[int]) -> dict[Outcome, int]:
+        """Return the count per outcome of keys in any order. Any thread may call this."""
+        return self._by_outcome(self._all.common(from_keys(keys)) if keys else {})
+
+    def _by_outcome(self, executed: Keys) -> dict[Outcome, int]:
         others = {outcome: count(marked.common(executed)) for outcome, marked in self._others.items()}
-        done = count(executed) - sum(others.values())
-        return {Outcome.DONE: done, **others}, to_list(difference(keys, executed))
+        return {Outcome.DONE: count(executed) - sum(others.values()), **others}
 
     def among(self, keys: Sequence[int]) -> set[int]:
         """Return those of `keys` that have been executed."""

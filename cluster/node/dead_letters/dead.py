@@ -21,7 +21,7 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from heapq import merge
-from itertools import groupby
+from itertools import groupby, islice
 from operator import attrgetter
 from typing import Protocol
 
@@ -58,6 +58,7 @@ PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 CATCH_UP_S = 2.0
 # When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
 COUNTED_KEYS_MAX = 1000
+COUNTED_PART_KEYS = 20_000  # counted together, which holds the GIL for about a millisecond
 RETRY_BINDING_TTL_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
 
 
@@ -153,7 +154,10 @@ class DeadTasks:
 
     def _count(self, keys: Iterable[int], outcomes: Sequence[str]) -> int:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
-        return sum(self._ledger.outcome(key) in outcomes for key in keys)
+        total, remaining = 0, iter(keys)
+        while part := list(islice(remaining, COUNTED_PART_KEYS)):
+            total += sum(count for outcome, count in self._ledger.count_outcomes(part).items() if outcome in outcomes)
+        return total
 
     def _search(self, dead_filter: DeadFilter, limit: int, submitted_before_ms: int | None = None) -> DeadSearch:
         return DeadSearch(

@@ -64,6 +64,9 @@ def test_each_blocking_call_returns_the_expected_result(service: KeyService, add
     assert service.execute([(c, again.attempt)]) == [ExecuteAnswer.NEW]
     assert service.execute([c, d], outcome=Outcome.DEAD) == [ExecuteAnswer.ALREADY, ExecuteAnswer.NEW]
     assert [service.outcome(key) for key in (c, d, e)] == [Outcome.DONE, Outcome.DEAD, None]
+    none = dict.fromkeys(Outcome, 0)
+    assert service.count_outcomes([e, d, 2**40, c, d]) == none | {Outcome.DONE: 1, Outcome.DEAD: 1}
+    assert service.count_outcomes([]) == none
     until_ms = int(time.time() * 1000) + 60_000
     assert service.bind("order:42", e, until_ms) == BindAnswer(key=e, confirmed=False)
     assert service.confirm("order:42", e)
