@@ -36,6 +36,7 @@ def span_consumer(kafka: KafkaAccess | str, *, group: str) -> Consumer:
         "auto.offset.reset": "earliest",  # if records were deleted in the meantime
         "fetch.wait.max.ms": 10,  # short, because the next partition is not fetched until this fetch has returned
         "fetch.queue.backoff.ms": 10,
+        "reconnect.backoff.ms": 20,  # a new consumer waits half of this before it connects to the brokers that it finds
         "queued.max.messages.kbytes": 4_096,
         "log_level": 0,
     }
