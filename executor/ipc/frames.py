@@ -16,7 +16,6 @@ from quorate.executor.errors import FrameError
 # The version of the messages. A node rejects a worker with another version, which can happen if the package is
 # upgraded on disk while the node runs.
 PROTOCOL = 5
-RECEIVE_BYTES = 262_144  # the most that one `recv` call reads
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 _LENGTH = struct.Struct(">I")
 

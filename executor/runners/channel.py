@@ -6,7 +6,8 @@ import socket
 from collections.abc import Sequence
 
 from quorate.executor.errors import FrameError
-from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader, Message, encode_frame
+from quorate.executor.ipc.frames import FrameReader, Message, encode_frame
+from quorate.executor.ipc.receiving import receive_bytes
 
 
 class Channel:
@@ -44,7 +45,7 @@ class Channel:
     def receive(self) -> list[Message]:
         """Return the messages that are complete after one read. Reading only once keeps other workers from starving."""
         try:
-            data = self.socket.recv(RECEIVE_BYTES)
+            data = receive_bytes(self.socket)
         except BlockingIOError:
             return []
         except OSError:
@@ -66,7 +67,7 @@ class Channel:
         messages: list[Message] = []
         while self.is_open:
             try:
-                data = self.socket.recv(RECEIVE_BYTES)
+                data = receive_bytes(self.socket)
                 if not data:
                     break
                 messages += self._reader.feed(data)

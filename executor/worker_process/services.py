@@ -12,7 +12,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader, Message
+from quorate.executor.ipc.frames import FrameReader, Message
+from quorate.executor.ipc.receiving import receive_bytes
 from quorate.executor.ipc.slot_table import SlotTable
 from quorate.executor.worker_process.calls import CallResolver, HandlerCall, TaskExpired
 from quorate.executor.worker_process.fork_guard import ForkGuard
@@ -55,7 +56,7 @@ class WorkerServices:
     def receive(self) -> Iterator[NumberedTasks]:
         """Yield batches of tasks until the node closes the socket or `drain` is called."""
         reader = FrameReader()
-        while data := self.data_socket.recv(RECEIVE_BYTES):
+        while data := receive_bytes(self.data_socket):
             yield from self.batches(reader.feed(data))
 
     def batches(self, messages: Iterable[Message]) -> Iterator[NumberedTasks]:

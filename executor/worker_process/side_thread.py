@@ -20,7 +20,8 @@ from typing import Protocol
 
 from quorate.executor.errors import TaskDied, TaskTimedOut
 from quorate.executor.failure import Failure
-from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader, Message, encode_frame
+from quorate.executor.ipc.frames import FrameReader, Message, encode_frame
+from quorate.executor.ipc.receiving import receive_bytes
 from quorate.executor.worker_process.process_tree import TreeMeter, resident_bytes
 from quorate.executor.worker_process.reporting.output import Output
 from quorate.executor.worker_process.reporting.progress_reports import ProgressReports
@@ -128,7 +129,7 @@ class SideThread:
                     with contextlib.suppress(BlockingIOError):
                         os.eventfd_read(self._wakeup)
                     continue
-                data = self._control.recv(RECEIVE_BYTES)
+                data = receive_bytes(self._control)
                 if not data:  # the node has closed the socket
                     os._exit(0)
                 self._received.extend(reader.feed(data))

@@ -23,7 +23,8 @@ import time
 from typing import Any
 
 from quorate.executor.errors import HandlerLoadError, TaskCancelled, TimeLimitExceeded
-from quorate.executor.ipc.frames import RECEIVE_BYTES, FrameReader
+from quorate.executor.ipc.frames import FrameReader
+from quorate.executor.ipc.receiving import receive_bytes
 from quorate.executor.ipc.slot_table import SLOTS_MAX
 from quorate.executor.worker_process.calls import Interrupt
 from quorate.executor.worker_process.forms.coroutine_task import CoroutineTask, LoopServices
@@ -129,7 +130,7 @@ class LoopForm:
     # In the loop.
 
     def _receive(self) -> None:
-        data = self._services.data_socket.recv(RECEIVE_BYTES)
+        data = receive_bytes(self._services.data_socket)
         if not data:
             self._loop.remove_reader(self._services.data_socket)
             self._is_closing = True
