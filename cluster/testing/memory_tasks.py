@@ -351,13 +351,16 @@ class MemoryTasks:
             case StoreResults(results=[result]):
                 self._results[task.key] = result
             case StoreRetry():
-                delayed = decode_delayed(retry_record(instruction, record, self._retry_planner, self._now_ms()).value)
+                envelope = decode_envelope(record.value)
+                retry = retry_record(instruction, record, envelope, self._retry_planner, self._now_ms())
+                delayed = decode_delayed(retry.value)
                 self._record_run(task, RunState.FAILED, instruction.error, again_ms=delayed.due_ms)
                 task.value, task.due_ms = delayed.value, delayed.due_ms
                 heapq.heappush(self._due, (task.due_ms, task.key))
             case StoreDead():
                 self._dead_letters[task.key] = instruction
-                self._on_dead(task.key, dead_record(instruction, record, self._retry_planner, self._now_ms()))
+                envelope = decode_envelope(record.value)
+                self._on_dead(task.key, dead_record(instruction, record, envelope, self._retry_planner, self._now_ms()))
             case Doubt(why=why):
                 task.doubt_reason = why
                 self._record_run(task, RunState.IN_DOUBT, why)

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice, repeat
 
 from quorate.cluster.node.retries.retry_record import cut
-from quorate.cluster.values.formats.envelope import decode_columns, decode_envelope
+from quorate.cluster.values.formats.envelope import Envelope, decode_columns, decode_envelope
 from quorate.cluster.values.formats.history_block import ERROR_BYTES_MAX, EndedRun, RunState
 from quorate.cluster.values.log.delay_tiers import due_ms
 
@@ -104,7 +104,7 @@ class HistoryBuffer:
         columns = decode_columns(values) if values else None
         if columns is None:  # the records cannot be decoded in bulk, for example because a task has submit options
             for key, value in zip(keys, values, strict=True):
-                self.record(key, value, state, run_s=run_s.get(key, 0.0))
+                self.record(key, decode_envelope(value), state, run_s=run_s.get(key, 0.0))
             return
         run_ms = [round(1000 * run_s.get(key, 0.0)) for key in keys] if run_s else repeat(0)
         handlers, kinds, _, submitted_ms = columns
@@ -123,7 +123,7 @@ class HistoryBuffer:
     def record(
         self,
         key: int,
-        value: bytes,
+        envelope: Envelope,
         state: RunState,
         *,
         attempt: int = 1,
@@ -131,12 +131,11 @@ class HistoryBuffer:
         error: str = "",
         after_s: float | None = None,
     ) -> None:
-        """Record one run. `value` is the task's record, and `after_s` is the delay before its retry, if any."""
+        """Record one run. `after_s` is the delay before its retry, if any."""
         if not self._is_enabled:
             return
         now_ms = self._now_ms()
         ended_ms, run_s = self._failed.pop(key, (now_ms, run_s))  # prefer the saved timing of a failed run
-        envelope = decode_envelope(value)
         self._buffer.append(
             EndedRun(
                 key=key,

@@ -14,7 +14,7 @@ from quorate.cluster.node.lifecycle.instructions import StoreDead, StoreRetry
 from quorate.cluster.node.lifecycle.live_task import Ending, Record, RunEnd
 from quorate.cluster.node.retries.retry_record import PRIOR_GUARANTEE, NextAttempt, RetryPlanner, with_tenant
 from quorate.cluster.values.formats.dead_record import encode_dead
-from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.envelope import TENANT, Envelope, decode_envelope
 from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.executor import Outcome, Status, fault_of
 
@@ -51,12 +51,16 @@ def describe_end(ending: Ending, outcome: Outcome, record: Record, planner: Retr
     )
 
 
-def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner, now_ms: int) -> NextAttempt:
-    """Return the record of the next attempt, and the delay topic for it."""
-    envelope = decode_envelope(with_tenant(record.value, record.origin.queue.tenant))
+def retry_record(
+    instruction: StoreRetry, record: Record, envelope: Envelope, planner: RetryPlanner, now_ms: int
+) -> NextAttempt:
+    """Return the record of the next attempt, and the delay topic for it. `envelope` is the decoded `record`."""
+    # This attempt's delivery guarantee must still hold if the task is later redirected to a renamed handler.
+    options = {**envelope.options, PRIOR_GUARANTEE: record.terms.guarantee.value}
+    if tenant := record.origin.queue.tenant:
+        options[TENANT] = tenant
     return planner.retry(
-        # This attempt's delivery guarantee must still hold if the task is later redirected to a renamed handler.
-        replace(envelope, options={**envelope.options, PRIOR_GUARANTEE: record.terms.guarantee.value}),
+        replace(envelope, options=options),
         record.origin.queue.priority,
         attempt=instruction.attempt,
         after_s=instruction.after_s,
@@ -68,9 +72,11 @@ def retry_record(instruction: StoreRetry, record: Record, planner: RetryPlanner,
     )
 
 
-def dead_record(instruction: StoreDead, record: Record, planner: RetryPlanner, now_ms: int) -> bytes:
+def dead_record(
+    instruction: StoreDead, record: Record, envelope: Envelope, planner: RetryPlanner, now_ms: int
+) -> bytes:
     """Return the task's record for the dead-letter queue, with the history of its attempts."""
-    attempts = planner.attempts(decode_envelope(record.value), instruction.attempt, instruction.error, now_ms)
+    attempts = planner.attempts(envelope, instruction.attempt, instruction.error, now_ms)
     queue = record.origin.queue
     value = with_tenant(record.value, queue.tenant)
     # A dead record stores the task's lane and priority in the form of a topic name.

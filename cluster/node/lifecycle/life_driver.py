@@ -15,7 +15,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import repeat
-from typing import NamedTuple, assert_never
+from typing import assert_never
 
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.history.history_buffer import LONG_S, NO_TIMES, HistoryBuffer
@@ -55,6 +55,7 @@ from quorate.cluster.node.lifecycle.ledger_calls import LedgerCalls
 from quorate.cluster.node.lifecycle.live_task import Ending, Record, RunEnd
 from quorate.cluster.node.lifecycle.record_classifier import Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.retries.failure_batches import FailureBatches, Failures
 from quorate.cluster.node.retries.failure_log import FailureLog
 from quorate.cluster.node.retries.retry_record import RetryPlanner
 from quorate.cluster.values.formats.dead_record import ORDERED_PARTITION, encode_dead
@@ -66,14 +67,6 @@ from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Ou
 
 LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
-
-
-class Failures(NamedTuple):
-    """Retry or dead-letter records that are written together."""
-
-    keys: list[int]
-    values: list[bytes]
-
 
 ToStore = StoreResults | Failures | Undecodable
 
@@ -112,7 +105,7 @@ class LifeDriver:
         self._retry_planner, self.store, self._history_buffer = retrying, store, history_buffer
         self._ledger_calls = LedgerCalls(ledger, wake)
         self.failures = FailureLog()
-        self._unstored: dict[tuple[str, int | None], Failures] = {}  # by topic and partition
+        self._unstored = FailureBatches()
         self._checks: list[Task] = []
         self._starting_by_key: dict[int, tuple[str, str]] = {}  # the handler and kind of each task in `starting`
         self.session = 0  # the ID under which this node holds its lease, or 0 before it has one
@@ -131,10 +124,6 @@ class LifeDriver:
         """Pass an event to `TaskLife`, and carry out the instructions that it returns."""
         for instruction in self.life.handle(event, now):
             self._execute(instruction)
-        while self._unstored:
-            (topic, partition), failures = self._unstored.popitem()
-            records = list(zip(map(encode_key, failures.keys), failures.values, strict=True))
-            self.store.store(failures, topic, records, partition=partition)
 
     def dead_letter(self, record: Undecodable) -> None:
         """Write a record that is not a task to the dead-letter topic, and then complete it."""
@@ -200,6 +189,9 @@ class LifeDriver:
             self.handle(Tick(), now)
         if self._checks:
             self._send_checks()
+        for failures in self._unstored.take_due(now):
+            records = list(zip(map(encode_key, failures.keys), failures.values, strict=True))
+            self.store.store(failures, failures.topic, records, partition=failures.partition)
         self._ledger_calls.send(now)
 
     def wait_s(self, now: float, longest_s: float) -> float:
@@ -207,7 +199,7 @@ class LifeDriver:
         due = self.life.next_due()
         if due is not None:
             longest_s = min(longest_s, max(0.0, due - now))
-        return self._ledger_calls.wait_s(now, longest_s)
+        return self._ledger_calls.wait_s(now, self._unstored.wait_s(now, longest_s))
 
     @property
     def ledger_retries(self) -> int:
@@ -257,7 +249,8 @@ class LifeDriver:
         record = self.life.record(key)
         if record is not None:
             attempt, _session = self.life.holds(key)  # the attempt is 0 without a claim
-            self._history_buffer.record(key, record.value, state, attempt=attempt or 1, run_s=run_s, error=error)
+            envelope = decode_envelope(record.value)
+            self._history_buffer.record(key, envelope, state, attempt=attempt or 1, run_s=run_s, error=error)
 
     def _send_checks(self) -> None:
         try:
@@ -347,27 +340,25 @@ class LifeDriver:
                 )
                 self._history_buffer.record(
                     instruction.key,
-                    record.value,
+                    envelope,
                     RunState.FAILED,
                     attempt=instruction.attempt,
                     error=instruction.error,
                     after_s=instruction.after_s,
                 )
-                forward = retry_record(instruction, record, self._retry_planner, now_ms)
-                topic, value = forward.topic, forward.value
+                topic, value = retry_record(instruction, record, envelope, self._retry_planner, now_ms)
             case StoreDead():
                 self.failures.died(envelope.handler, instruction.key, instruction.attempt, instruction.reason)
                 self._history_buffer.record(
                     instruction.key,
-                    record.value,
+                    envelope,
                     RunState(instruction.outcome),
                     attempt=instruction.attempt,
                     error=instruction.reason,
                 )
-                topic, value = dead_topic(self._prefix), dead_record(instruction, record, self._retry_planner, now_ms)
+                topic = dead_topic(self._prefix)
+                value = dead_record(instruction, record, envelope, self._retry_planner, now_ms)
                 partition = ORDERED_PARTITION if envelope.order else None
             case _:
                 assert_never(instruction)
-        failures = self._unstored.setdefault((topic, partition), Failures([], []))
-        failures.keys.append(instruction.key)
-        failures.values.append(value)
+        self._unstored.add(topic, partition, instruction.key, value)

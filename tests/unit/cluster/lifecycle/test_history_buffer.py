@@ -10,7 +10,8 @@ from quorate.cluster.values.formats.history_block import EndedRun, RunState
 
 pytestmark = pytest.mark.unit
 
-VALUE = encode_envelope(Envelope(handler="mail", kind="k", arguments=b"a", submitted_ms=5))
+ENVELOPE = Envelope(handler="mail", kind="k", arguments=b"a", submitted_ms=5)
+VALUE = encode_envelope(ENVELOPE)
 WITH_OPTIONS = encode_envelope(Envelope(handler="mail", arguments=b"a", submitted_ms=5, options={"x": 1}))
 
 
@@ -47,7 +48,7 @@ def test_runs_that_ended_well_are_told_with_their_times(history_buffer: HistoryB
 def test_a_failure_is_told_when_it_is_known_what_follows(history_buffer: HistoryBuffer, clock: Clock) -> None:
     history_buffer.save_failure_timing(1, 2.0)
     clock.now_ms += 500
-    history_buffer.record(1, VALUE, RunState.FAILED, attempt=3, error="OSError: no\nTraceback ..", after_s=10.0)
+    history_buffer.record(1, ENVELOPE, RunState.FAILED, attempt=3, error="OSError: no\nTraceback ..", after_s=10.0)
     assert history_buffer.take()[0] == [
         EndedRun(1, "mail", "k", "failed", 3, 5, 1_000_000, 2000, "OSError: no", 1_010_500)
     ]
@@ -76,7 +77,7 @@ def test_what_ran_for_long_is_kept_before_what_was_over_at_once(history_buffer: 
 def test_nothing_is_noted_where_there_is_no_history() -> None:
     history_buffer = HistoryBuffer(is_enabled=False)
     history_buffer.save_failure_timing(1, 1.0)
-    history_buffer.record(1, VALUE, RunState.DEAD)
+    history_buffer.record(1, ENVELOPE, RunState.DEAD)
     history_buffer.record_cancelled([2])
     assert history_buffer.sample([1, 2]) == ()
     assert history_buffer.take() == ([], 0)

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.cluster.node.lifecycle.failed_runs import dead_record, retry_record
+from quorate.cluster.node.lifecycle.instructions import StoreDead, StoreRetry
+from quorate.cluster.node.lifecycle.live_task import Record, Terms
 from quorate.cluster.node.retries.retry_record import (
     ATTEMPTS_KEPT_MAX,
     HEADROOM_BYTES,
@@ -12,13 +15,14 @@ from quorate.cluster.node.retries.retry_record import (
     last_traceback,
     ordinary_failures_of,
     suspicion_of,
-    with_tenant,
 )
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import RECORD_BYTES_MAX, TENANT, Envelope, decode_envelope, encode_envelope
-from quorate.executor import Fault, Handler, Outcome, Retry, Status
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordOrigin
+from quorate.executor import Fault, Guarantee, Handler, Outcome, Retry, Status, Task
 from quorate.executor.retries import fault_of
 
 pytestmark = pytest.mark.unit
@@ -176,10 +180,16 @@ def test_a_suspect_keeps_its_node_deaths_until_a_run_ends_in_another_way() -> No
     assert suspicion_of(again(desk, suspect, "ValueError", 3)[2].options) == Suspicion()
 
 
-def test_a_retry_keeps_the_tenant_of_its_queue() -> None:
-    value = encode_envelope(Envelope(handler="h", arguments=b""))
-    assert with_tenant(value, "") == value
-    assert again(retrying(Retry()), decode_envelope(with_tenant(value, "acme")), "x", 1)[2].options[TENANT] == "acme"
+@pytest.mark.parametrize("tenant", ["acme", ""])
+def test_retry_and_dead_records_keep_the_tenant_of_their_queue(tenant: str) -> None:
+    envelope, planner = Envelope(handler="h", arguments=b""), retrying(Retry())
+    origin, terms = RecordOrigin(QueueId("h", tenant=tenant), "t.tasks", 0, 1), Terms(guarantee=Guarantee.AT_LEAST_ONCE)
+    record = Record(Task(1, 1, 1, "h", b""), 0, origin, 0, terms, encode_envelope(envelope))
+    retry = StoreRetry(key=1, attempt=1, after_s=1.0, is_counted=True, error="x")
+    retried = decode_delayed(retry_record(retry, record, envelope, planner, NOW_MS).value)
+    death = StoreDead(key=1, attempt=1, reason="x", error="x")
+    dead = decode_dead(dead_record(death, record, envelope, planner, NOW_MS))
+    assert [decode_envelope(each.value).options.get(TENANT) for each in (retried, dead)] == [tenant or None] * 2
 
 
 def test_a_retry_keeps_the_end_of_its_last_traceback_only() -> None:
