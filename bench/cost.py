@@ -16,6 +16,7 @@ import sysconfig
 import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -66,7 +67,8 @@ class ResourceUsage:
             for folder in Path(f"/proc/{process.pid}/task").iterdir():
                 thread = process.pid, int(folder.name)
                 # The fields are the ns on a CPU, the ns spent waiting for one, and the number of timeslices.
-                times[thread], _, timeslices[thread] = map(int, (folder / "schedstat").read_text().split())
+                with suppress(FileNotFoundError, ProcessLookupError):  # the thread has just ended
+                    times[thread], _, timeslices[thread] = map(int, (folder / "schedstat").read_text().split())
         written = sum(process.io_counters().write_bytes for process in processes)
         return cls(cpu_ns=times, timeslices=timeslices, written_bytes=written)
 
@@ -123,9 +125,10 @@ def cost_of_task(
 
 def thread_names(pid: int) -> dict[Thread, str]:
     """Return each thread's Python name, or its system name if it has none."""
-    names = {
-        (pid, int(folder.name)): (folder / "comm").read_text().strip() for folder in Path(f"/proc/{pid}/task").iterdir()
-    }
+    names: dict[Thread, str] = {}
+    for folder in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            names[pid, int(folder.name)] = (folder / "comm").read_text().strip()
     spy = Path(sysconfig.get_path("scripts")) / "py-spy"
     dump = subprocess.run(
         [spy, "dump", "--json", "--pid", str(pid)], capture_output=True, text=True, timeout=NAMES_WITHIN_S, check=False
