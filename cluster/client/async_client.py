@@ -18,7 +18,7 @@ from typing import Any, Concatenate, Unpack, overload
 from quorate.cluster.client.administration.blocking_calls import Cursor, Page, Value
 from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.api_access import api_access
-from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK, submit_parts
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK
 from quorate.cluster.client.caller import caller, utc_offset_s
 from quorate.cluster.client.client import P, R
 from quorate.cluster.client.client_registry import clients
@@ -27,6 +27,7 @@ from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, AsyncTaskGroup, AsyncTaskHandle
 from quorate.cluster.client.operator_conversation import OperatorConversation
 from quorate.cluster.client.schedule_calls import AsyncScheduleCalls
+from quorate.cluster.client.submitting.bulk_submit import BulkSubmit
 from quorate.cluster.client.submitting.new_tasks import (
     Arguments,
     HandlerOrName,
@@ -189,25 +190,22 @@ class AsyncClient:
     async def submit_tasks(self, tasks: Sequence[NewTask], timeout_s: float | None = None) -> list[Submitted]:
         """Submit prepared tasks and report failures per task. See `Client.submit_tasks`."""
         with traced_submit(tasks, lambda: node_attributes(self._conversation.last_asked)) as traced:
-            answers = await self._submit_all(traced.tasks, self._or_default(timeout_s))
+            answers = await self._submit_all(BulkSubmit(self._conversation, traced.tasks, timeout_s, self._timeout_s))
             traced.answered(answers)
         return answers
 
-    async def _submit_all(self, tasks: Sequence[NewTask], timeout_s: float) -> list[Submitted]:
-        """Split the tasks into parts, submit a few parts concurrently, and return the answers in order."""
-        deadline = time.monotonic() + timeout_s
+    async def _submit_all(self, bulk: BulkSubmit) -> list[Submitted]:
+        """Submit a few parts concurrently, and return the answers in order."""
         semaphore = asyncio.Semaphore(CONCURRENT_CALLS)
 
         async def submit(part: Sequence[NewTask]) -> list[Submitted]:
             async with semaphore:
-                answers: list[Submitted] = await self._run(
-                    self._conversation.submit(part, max(0.0, deadline - time.monotonic()))
-                )
+                answers: list[Submitted] = await self._run(bulk.submit(part))
                 return answers
 
-        calls = [asyncio.create_task(submit(part)) for part in submit_parts(tasks)]
+        calls = [asyncio.create_task(submit(part)) for part in bulk.parts]
         try:
-            return [answer for answers in await asyncio.gather(*calls) for answer in answers]
+            return bulk.join(await asyncio.gather(*calls))
         finally:
             for call in calls:  # if one call has failed, the remaining ones are not sent
                 call.cancel()

@@ -20,7 +20,7 @@ from quorate.cluster.client.administration.controls import ControlMethods
 from quorate.cluster.client.administration.members import MemberMethods
 from quorate.cluster.client.administration.tasks import TaskMethods
 from quorate.cluster.client.api_access import api_access
-from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK, submit_parts
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK
 from quorate.cluster.client.caller import caller
 from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.conversation import Ask, Steps
@@ -28,6 +28,7 @@ from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, TaskGroup, TaskHandle
 from quorate.cluster.client.operator_conversation import OperatorConversation
 from quorate.cluster.client.schedule_calls import ScheduleCalls
+from quorate.cluster.client.submitting.bulk_submit import BulkSubmit
 from quorate.cluster.client.submitting.new_tasks import (
     Arguments,
     HandlerOrName,
@@ -298,34 +299,29 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
 
         Args:
             tasks: The tasks. A task whose `key` is 0 gets a new key.
-            timeout_s: Deadline in seconds. The default is the client's.
+            timeout_s: Deadline in seconds for the whole call. By default, each request of up to 1,000 tasks gets the
+                client's timeout.
 
         Returns:
             One `Submitted` per task, in order. Check each one's `error`.
 
         Raises:
             Refused: A whole request was rejected, for example because of an invalid token.
-            Unavailable: No keys could be reserved.
+            Unavailable: No keys could be reserved, so no task was sent.
         """
         with traced_submit(tasks, lambda: node_attributes(self._conversation.last_asked)) as traced:
-            answers = self._submit_all(traced.tasks, self._or_default(timeout_s))
+            answers = self._submit_all(BulkSubmit(self._conversation, traced.tasks, timeout_s, self._timeout_s))
             traced.answered(answers)
         return answers
 
-    def _submit_all(self, tasks: Sequence[NewTask], timeout_s: float) -> list[Submitted]:
-        """Split the tasks into parts, submit a few parts concurrently, and return the answers in order."""
-        parts = submit_parts(tasks)
-        if len(parts) < 2:
-            return self._run(self._conversation.submit(tasks, timeout_s))
-        deadline = time.monotonic() + timeout_s
-
-        def submit(part: Sequence[NewTask]) -> list[Submitted]:
-            answers: list[Submitted] = self._run(self._conversation.submit(part, max(0.0, deadline - time.monotonic())))
-            return answers
-
+    def _submit_all(self, bulk: BulkSubmit) -> list[Submitted]:
+        """Submit a few parts concurrently, and return the answers in order."""
+        steps = map(bulk.submit, bulk.parts)
+        if len(bulk.parts) < 2:
+            return bulk.join(map(self._run, steps))
         pool = ThreadPoolExecutor(CONCURRENT_CALLS, thread_name_prefix="quorate-submit")
         try:
-            return [answer for answers in pool.map(submit, parts) for answer in answers]
+            return bulk.join(pool.map(self._run, steps))
         finally:
             pool.shutdown(cancel_futures=True)
 

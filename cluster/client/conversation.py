@@ -95,11 +95,14 @@ class Conversation:
         tasks: Sequence[NewTask],
         timeout_s: float,
         on_keys_assigned: Callable[[Sequence[int]], None] | None = None,
+        *,
+        is_timeout_per_request: bool = False,
     ) -> Steps[list[Submitted]]:
         """Submit tasks and return their answers in order. Raises `Unavailable` or `Refused`.
 
         Tasks without a key get one first. A task that is answered with "unavailable" is retried until the deadline, and
-        then returned with that code. A task that is answered with "resource-exhausted" is not retried.
+        then returned with that code. A task that is answered with "resource-exhausted" is not retried. With
+        `is_timeout_per_request`, the timeout starts again whenever all tasks of a request have their final answers.
 
         Normally the tasks are one caller's sequence. When one is refused, the later tasks with its order key fail too,
         unless they have already been answered.
@@ -151,6 +154,8 @@ class Conversation:
                 if answer.code == "unavailable":
                     repeat.add(index)
             pending = still_pending(set(batch) - repeat)
+            if is_timeout_per_request and not repeat:
+                deadline = self.clock() + timeout_s
             if not repeat.isdisjoint(pending):  # some tasks are to be sent again
                 self._use_next_node()  # before the deadline check, so that the next call does not start at a slow node
                 if self.clock() + pause_s >= deadline:
