@@ -30,11 +30,13 @@ def shard_of(key: str | int) -> int:
 class PackedMap(Generic[Key]):
     """A map that one thread changes and any thread may read. Values must not be `None`."""
 
-    __slots__ = ("_count", "_packer", "_shards")
+    __slots__ = ("_count", "_last_entry_bytes", "_packer", "_shards")
 
     def __init__(self) -> None:
         self._shards: dict[int, bytes] = {}
         self._count, self._packer = 0, msgpack.Packer()
+        # By shard: the size of its last entry, if that was just appended. It can be updated without the others.
+        self._last_entry_bytes: dict[int, int] = {}
 
     def __len__(self) -> int:
         return self._count
@@ -50,21 +52,36 @@ class PackedMap(Generic[Key]):
             shard = self.shard(number)
             self._count += key not in shard
             shard[key] = value
-            self._shards[number] = self._packer.pack(shard)
+            self._store(number, shard)
         else:  # append the entry without unpacking the others
             size, entries = _split(self._shards.get(number, EMPTY_SHARD))
-            packer = self._packer
-            self._shards[number] = packer.pack_map_header(size + 1) + entries + packer.pack(key) + packer.pack(value)
+            entry = self._packer.pack(key) + self._packer.pack(value)
+            self._shards[number] = self._packer.pack_map_header(size + 1) + entries + entry
+            self._last_entry_bytes[number] = len(entry)
             self._count += 1
 
     def update(self, key: Key, change: Callable[[Any], Any]) -> Any:
         """Replace an existing value with `change(value)` and return that, or `None`. Arrays are passed as tuples."""
         number = shard_of(key)
-        shard = msgpack.unpackb(self._shards.get(number, EMPTY_SHARD), strict_map_key=False, use_list=False)
+        data, packed_key = self._shards.get(number, EMPTY_SHARD), self._packer.pack(key)
+        last_at = len(data) - self._last_entry_bytes.pop(number, 0)
+        if data.startswith(packed_key, last_at):
+            value_at = last_at + len(packed_key)
+            value = change(msgpack.unpackb(data[value_at:], strict_map_key=False, use_list=False))
+            self._shards[number] = data[:value_at] + self._packer.pack(value)
+            return value
+        shard = msgpack.unpackb(data, strict_map_key=False, use_list=False)
         if key in shard:
             shard[key] = change(shard[key])
-            self._shards[number] = self._packer.pack(shard)
+            self._store(number, shard)
         return shard.get(key)
+
+    def _store(self, number: int, shard: dict[Key, Any]) -> None:
+        self._last_entry_bytes.pop(number, None)
+        if shard:
+            self._shards[number] = self._packer.pack(shard)
+        else:
+            del self._shards[number]
 
     def _may_have(self, number: int, key: Key) -> bool:
         return not isinstance(key, str) or key.encode() in self._shards.get(number, EMPTY_SHARD)
@@ -74,10 +91,7 @@ class PackedMap(Generic[Key]):
         shard = self.shard(number)
         if shard.pop(key, None) is not None:
             self._count -= 1
-            if shard:
-                self._shards[number] = self._packer.pack(shard)
-            else:
-                del self._shards[number]
+            self._store(number, shard)
 
     def shard(self, number: int) -> dict[Key, Any]:
         """Return an unpacked copy of a shard. Any thread may call this."""
@@ -96,7 +110,7 @@ class PackedMap(Generic[Key]):
     def load(self, pieces: Sequence[bytes]) -> None:
         shards = {number: data for piece in pieces for number, data in msgpack.unpackb(piece)}
         self._count = sum(_split(data)[0] for data in shards.values())
-        self._shards = shards
+        self._shards, self._last_entry_bytes = shards, {}
 
 
 def _split(shard: bytes) -> tuple[int, bytes]:

@@ -5,14 +5,17 @@ from __future__ import annotations
 import random
 import sys
 
+import msgpack
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.ledger.packed.packed_map import PackedMap
+from quorate.consensus.ledger.packed.packed_map import PackedMap, shard_of
 from quorate.consensus.ledger.packed.packed_rows import CHUNK_ROWS_MAX, PackedRows, Row
 
 pytestmark = pytest.mark.unit
+
+SAME_SHARD = ["7", "98328", "100136", "109715", "122318"]
 
 
 def check(rows: PackedRows, twin: dict[int, Row], rng: random.Random) -> None:
@@ -95,3 +98,28 @@ def test_a_packed_map_holds_what_a_dict_holds(seed: int) -> None:
     loaded.load(list(frozen))
     assert dict(loaded.items()) == then
     assert len(loaded) == len(then)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_crowded_shard_has_the_bytes_of_a_packed_dict_after_any_change(seed: int) -> None:
+    """The bytes are part of a snapshot, so they must not depend on which entry could be updated in place."""
+    assert len(set(map(shard_of, SAME_SHARD))) == 1
+    chance, model, packed = random.Random(seed), {}, PackedMap[str]()
+    for step in range(2000):
+        key = chance.choice(SAME_SHARD)
+        match chance.choice(["put", "put", "update", "update", "remove", "restart"]):
+            case "put":
+                packed.put(key, [step])
+                model[key] = [step]
+            case "update":
+                updated = packed.update(key, lambda old: [*old, True])
+                assert updated == ([*model[key], True] if key in model else None)
+                model |= {key: updated} if updated else {}
+            case "remove":
+                packed.remove(key)
+                model.pop(key, None)
+            case "restart":
+                packed.load(list(packed.freeze()))
+        stored = [data for piece in packed.freeze() for _, data in msgpack.unpackb(piece)]
+        assert stored == ([msgpack.packb(model)] if model else [])
+        assert len(packed) == len(model)
