@@ -11,6 +11,7 @@ asyncio client carries out (`conversation.py`).
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields
 from functools import cached_property
@@ -57,7 +58,7 @@ class RemainingTasks:
 
     def __init__(self, keys: Sequence[int], started_at: float) -> None:
         self.open, self.started_at = set(keys), started_at
-        self.ended: list[int] = []
+        self.ended: deque[int] = deque()
 
     def __bool__(self) -> bool:
         return bool(self.open or self.ended)
@@ -102,9 +103,9 @@ class GroupFollower:
             if not remaining.ended:  # find out which of the open tasks have finished since the last poll
                 _, parts = yield from self._count_parts(_parts(remaining.open), deadline)
                 still_open = set(_keys(parts))
-                remaining.ended = sorted(remaining.open - still_open)
+                remaining.ended.extend(sorted(remaining.open - still_open))
                 remaining.open = still_open
-            batch, remaining.ended = remaining.ended[:RESULTS_PER_CALL], remaining.ended[RESULTS_PER_CALL:]
+            batch = [remaining.ended.popleft() for _ in range(min(RESULTS_PER_CALL, len(remaining.ended)))]
             finished: list[EndedTask] = []
             for status in (yield from self._statuses(batch, deadline)):
                 is_result_pending = status.result is None and not status.is_result_gone
