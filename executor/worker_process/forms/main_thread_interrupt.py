@@ -73,12 +73,22 @@ class MainThreadInterrupt:
             signal.pthread_kill(self._main_thread_id, signal.SIGUSR1)
 
     @property
+    def _is_cancel_pending(self) -> bool:
+        running = self.running
+        return running != 0 and running == self._cancelled_number and running != self.interrupted
+
+    @property
     def has_foreign_deadline(self) -> bool:
         """Whether a foreign handler has a deadline, so that `tick` must be called frequently."""
         return self._foreign_interrupt is not None and self._deadline_s < math.inf
 
     def tick(self, now_s: float) -> None:
-        """Interrupt the running foreign handler if its deadline has passed."""
+        """Interrupt the running foreign handler if its deadline has passed, and repeat an unnoticed cancellation.
+
+        A signal that arrives just before the main thread enters a blocking system call does not wake it.
+        """
+        if self._is_cancel_pending:
+            signal.pthread_kill(self._main_thread_id, signal.SIGUSR1)
         if self.has_foreign_deadline and now_s >= self._deadline_s and self.running == self._armed_number:
             self._interrupt_foreign(TimeLimitExceeded)
 
@@ -127,7 +137,7 @@ class MainThreadInterrupt:
         self.is_timer_set = False
 
     def _on_cancel(self, signal_number: int, frame: FrameType | None) -> None:
-        if self.running and self.running == self._cancelled_number:
+        if self._is_cancel_pending:
             self._interrupt(TaskCancelled)
 
     def _on_timer(self, signal_number: int, frame: FrameType | None) -> None:

@@ -91,3 +91,15 @@ def test_a_shorter_limit_after_a_longer_one_is_heeded(interrupts: MainThreadInte
     with pytest.raises(TimeLimitExceeded):
         run_limited(interrupts, 0.001)
     assert interrupts.interrupted == 2
+
+
+def test_a_cancellation_that_the_task_has_not_noticed_is_repeated(interrupts: MainThreadInterrupt) -> None:
+    interrupts.running = 7
+    handler = signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # as if it had come just before a blocking call
+    interrupts.cancel(7)
+    signal.signal(signal.SIGUSR1, handler)
+    with pytest.raises(TaskCancelled):
+        interrupts.tick(0.0)
+    interrupts.running = 8
+    interrupts.tick(1.0)
+    assert interrupts.interrupted == 7
