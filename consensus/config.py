@@ -21,6 +21,7 @@ class LedgerConfig:
         lease_s: The leader closes a session that has not been renewed for this long plus `lease_margin_s`.
         outwaits_previous_session: After its start, this node lets its previous session expire instead of closing it.
         snapshot_every_s, snapshot_entries: A snapshot starts when either limit is reached, or after many large entries.
+            Both limits grow in proportion for a ledger of more than 64 MiB.
         kept_entries: The number of entries before a snapshot that stay in memory, so that a slightly lagging follower
             needs no snapshot.
         snapshot_chunk_bytes: The size of one message of a snapshot transfer, at most half of the largest frame.

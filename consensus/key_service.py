@@ -79,7 +79,8 @@ class KeyService(KeyCalls, KeyReads):
             membership instead.
         data_dir: The directory for this node's log and snapshots. It is created if needed.
         cluster: The name of the group. Nodes with different names refuse each other.
-        snapshot_every_s: Seconds between snapshots.
+        snapshot_every_s: Seconds between snapshots, for a ledger of up to 64 MiB. A larger one waits proportionally
+            longer.
         lease_s: Seconds without contact after which the leader closes a node's session, so that its claims can be taken
             over.
         sync: When the log is flushed to disk; see `SyncMode`.

@@ -107,12 +107,11 @@ class Bindings:
 
     def _sweep(self, now_ms: int) -> None:
         """Remove the expired bindings of the next shard."""
-        if self._earliest_ms.get(self._sweep_shard, 0) <= now_ms and (shard := self._values.shard(self._sweep_shard)):
-            self._earliest_ms[self._sweep_shard] = min([until_ms for _, until_ms, _ in shard.values()])
-            for value, (key, until_ms, _) in shard.items():
-                if until_ms <= now_ms and key in self._executed:
-                    self._values.remove(value)
-        self._sweep_shard = (self._sweep_shard + 1) % SHARDS
+        shard, self._sweep_shard = self._sweep_shard, (self._sweep_shard + 1) % SHARDS
+        if self._earliest_ms.get(shard, 0) <= now_ms:
+            kept = self._values.prune(shard, lambda row: row[1] > now_ms or row[0] not in self._executed)
+            if kept:
+                self._earliest_ms[shard] = min([until_ms for _, until_ms, _ in kept])
 
     def forget(self, value: str) -> None:
         """Remove a binding outside the log. Use this only on an offline ledger that no node replicates."""

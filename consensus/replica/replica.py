@@ -91,13 +91,11 @@ class Replica:
         # The previous process renewed its lease before this one started, so that lease has ended by this time.
         self._previous_lease_ends_at = clock() + config.lease_s if config.outwaits_previous_session else float("-inf")
         self._renew_at = self._check_at = self._ping_at = float("-inf")
+        self.snapshots = SnapshotJob(storage.snapshots, background, config, now=clock())
         snapshot = storage.snapshots.newest()
         if snapshot is not None:
             self._load(snapshot)
         environment = Environment(node=node, links=links, config=config, clock=clock, rng=rng)
-        self.snapshots = SnapshotJob(
-            storage.snapshots, background, config, index=1 if snapshot is None else snapshot.head.index, now=clock()
-        )
         self.raft = RaftNode(environment, storage, self, start=snapshot, sync=sync)
 
     @property
@@ -223,6 +221,7 @@ class Replica:
                 f"the snapshot at entry {snapshot.head.index} of {self.node} was written by a version that this "
                 f"program cannot read ({error}): run the version that wrote it, or {REJOIN_ADVICE}"
             ) from error
+        self.snapshots.loaded(snapshot)
         self._exclude_old_peers()
 
     def _exclude_old_peers(self) -> None:

@@ -18,7 +18,7 @@ from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.raft.append_check import first_index
 from quorate.consensus.raft.raft_node import RaftNode
 from quorate.consensus.storage.disk import DiskFull
-from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore, SnapshotWriter
+from quorate.consensus.storage.snapshots import Snapshot, SnapshotHead, SnapshotStore, SnapshotWriter
 
 LOG = logging.getLogger("quorate.consensus")
 SECTIONS_WAITING_MAX = 16  # submitted to the executor but not yet written
@@ -29,26 +29,31 @@ RETRY_S = 5.0  # after a full disk
 # A restart replays the entries since the last snapshot, which takes far longer per byte than loading it. So a snapshot
 # is also due when they exceed this size plus this share of the last one.
 REPLAY_BYTES, REPLAY_SHARE = 2 << 20, 0.03
+# Above this size, the configured time and entries between snapshots grow in proportion. Otherwise, a ledger of 500 MB
+# would write 700 GB a day even while idle.
+LARGE_BYTES = 64 << 20
 
 
 class SnapshotJob:
     """Takes one node's snapshots, one at a time. The Raft thread calls `step` in each tick."""
 
-    def __init__(
-        self, store: SnapshotStore, background: Executor, config: LedgerConfig, *, index: int, now: float
-    ) -> None:
-        """`index` is the index of the snapshot from which the node started, or 1 if there was none."""
+    def __init__(self, store: SnapshotStore, background: Executor, config: LedgerConfig, *, now: float) -> None:
         self._store, self._background, self._config = store, background, config
         self._started_at = now
         self._retry_at = float("-inf")
-        self._last_index = index
+        self._last_index, self._last_bytes = 1, 0  # of the newest snapshot
         self._requested = False
-        self._tick_bytes = self._replay_bytes = self._snapshot_bytes = 0
+        self._tick_bytes = self._replay_bytes = 0
         self._writer: SnapshotWriter | None = None
         self._sections: Iterator[tuple[str, bytes]] | None = None
-        self._index = 0  # the log index of the snapshot in progress; `_last_index` is that of the previous one
+        self._index = self._bytes = 0  # of the snapshot in progress
         self._pending_writes: deque[Future[None]] = deque()
         self._finish: Future[None] | None = None
+
+    def loaded(self, snapshot: Snapshot) -> None:
+        """Count from this snapshot, with which the node has started or which it has received."""
+        self._last_index, self._last_bytes = snapshot.head.index, sum(len(data) for _, data in snapshot.sections)
+        self._replay_bytes = 0
 
     def want(self) -> None:
         """Request a snapshot as soon as any new entry has been applied."""
@@ -58,7 +63,7 @@ class SnapshotJob:
     def applied(self, entry_bytes: int) -> None:
         self._replay_bytes += entry_bytes
         self._tick_bytes += entry_bytes
-        if self._replay_bytes > REPLAY_BYTES + REPLAY_SHARE * self._snapshot_bytes:
+        if self._replay_bytes > REPLAY_BYTES + REPLAY_SHARE * self._last_bytes:
             self.want()
 
     def is_busy(self) -> bool:
@@ -75,8 +80,7 @@ class SnapshotJob:
         except DiskFull as full:
             LOG.error("snapshot_put_off: %s; retrying in %g s", full, RETRY_S)
             self.abort()
-            self._started_at = now - self._config.snapshot_every_s + RETRY_S  # so that the next one is due in RETRY_S
-            self._retry_at = now + RETRY_S
+            self._requested, self._retry_at = True, now + RETRY_S
             return None
 
     def _step(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> int | None:
@@ -88,9 +92,9 @@ class SnapshotJob:
             if self._pending_writes or not self._finish.done():
                 return None
             self._finish.result()
-            finished, self._last_index = self._index, self._index
+            self._last_index, self._last_bytes = max(self._last_index, self._index), self._bytes
             self._finish = self._writer = None
-            return finished
+            return self._index
         if self._writer is None:
             if now >= self._retry_at and self._is_due(raft, now):
                 self._begin(raft, ledger, now)
@@ -104,7 +108,7 @@ class SnapshotJob:
                 self._sections = None
                 self._finish = self._background.submit(self._writer.finish)
                 break
-            self._snapshot_bytes += len(section[1])
+            self._bytes += len(section[1])
             self._pending_writes.append(self._background.submit(self._writer.write_section, *section))
         return None
 
@@ -114,7 +118,8 @@ class SnapshotJob:
             # Keep the next snapshot half an interval away, or the first entry after an idle period would trigger it.
             self._started_at = max(self._started_at, now - self._config.snapshot_every_s / 2)
             return False
-        every_s, entries = self._config.snapshot_every_s, self._config.snapshot_entries
+        scale = max(1.0, self._last_bytes / LARGE_BYTES)
+        every_s, entries = scale * self._config.snapshot_every_s, scale * self._config.snapshot_entries
         return self._requested or new_entries >= entries or now - self._started_at >= every_s
 
     def _begin(self, raft: RaftNode, ledger: LedgerMachine, now: float) -> None:
@@ -123,7 +128,7 @@ class SnapshotJob:
         if position < 1:  # a snapshot also stores the entry before its last one
             return
         self._requested, self._started_at, self._index = False, now, index
-        self._replay_bytes = self._snapshot_bytes = 0
+        self._replay_bytes = self._bytes = 0
         head = SnapshotHead(last=log[position], before=log[position - 1], members=raft.members_at(index))
         self._writer = self._store.writer(head)
         self._sections = iter(ledger.freeze())

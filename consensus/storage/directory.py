@@ -229,7 +229,7 @@ def _refuse_missing(disk: Disk) -> None:
 
 def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
     """Require the journal to continue from the newest readable snapshot, or to start at entry 1 if there is none."""
-    newest = snapshots.newest()
+    newest = snapshots.newest_index()
     if len(journal) == 0:
         if newest is None and not journal.is_blank:
             raise DataDirectoryError(
@@ -237,7 +237,7 @@ def _refuse_gap(journal: Journal, snapshots: SnapshotStore) -> None:
             )
         return
     _, first, _ = journal[0]
-    snapshot_index = 0 if newest is None else newest.head.index
+    snapshot_index = newest or 0
     if first > snapshot_index + 1:
         details = " ".join(snapshots.damaged) or "A snapshot is missing."
         raise DataDirectoryError(

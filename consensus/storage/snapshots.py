@@ -79,6 +79,7 @@ class SnapshotStore:
         self._pins: Counter[str] = Counter()
         self._temporary = 0  # a counter for the names of temporary files
         self._receiver: SnapshotReceiver | None = None
+        self._verified: Snapshot | None = None  # what `newest_index` has read, until `newest` returns it
         for name in disk.names():
             if _TEMPORARY.fullmatch(name):
                 disk.remove(name)
@@ -91,8 +92,10 @@ class SnapshotStore:
         Corrupt files are reported in `damaged`. If all are corrupt, raise `DataDirectoryError`.
         """
         with self._lock:
-            names = self._names()
-            for name in reversed(names):
+            verified, self._verified = self._verified, None
+            if verified is not None:
+                return verified
+            for name in reversed(self._names()):
                 try:
                     return decode_snapshot(self._disk.read(name), name, self._cluster)
                 except Damaged as damage:
@@ -101,6 +104,11 @@ class SnapshotStore:
             if self._corrupt:
                 raise DataDirectoryError(f"{' '.join(self.damaged)} There is no other snapshot: {REJOIN_ADVICE}")
             return None
+
+    def newest_index(self) -> int | None:
+        """Return the index of the snapshot that `newest` will return, without making that call read it again."""
+        self._verified = self.newest()
+        return None if self._verified is None else self._verified.head.index
 
     def older_index(self) -> int | None:
         """Return the older snapshot's index, to which the journal must reach back, or `None` with fewer than two."""
@@ -159,6 +167,7 @@ class SnapshotStore:
         _, index, term = last
         name = f"snapshot-{index:020d}-{term:020d}"
         with self._lock:
+            self._verified = None
             self._disk.rename(temporary, name)
             self._disk.sync_directory()
             self._corrupt.discard(name)

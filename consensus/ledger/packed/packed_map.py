@@ -15,7 +15,9 @@ from zlib import crc32
 import msgpack
 
 SHARDS = 1 << 16
-PIECE_BYTES = 64 * 1024  # a piece of a snapshot ends at this size or at PIECE_SHARDS shards, whichever comes first
+# A piece of a snapshot ends at this size or at PIECE_SHARDS shards, whichever comes first. The thread that writes it
+# waits for the GIL several times per piece, so with small pieces a busy node would take minutes for a large map.
+PIECE_BYTES = 1 << 20
 PIECE_SHARDS = 512
 EMPTY_SHARD = b"\x80"
 
@@ -56,7 +58,7 @@ class PackedMap(Generic[Key]):
         else:  # append the entry without unpacking the others
             size, entries = _split(self._shards.get(number, EMPTY_SHARD))
             entry = self._packer.pack(key) + self._packer.pack(value)
-            self._shards[number] = self._packer.pack_map_header(size + 1) + entries + entry
+            self._shards[number] = b"".join((self._packer.pack_map_header(size + 1), entries, entry))
             self._last_entry_bytes[number] = len(entry)
             self._count += 1
 
@@ -86,6 +88,15 @@ class PackedMap(Generic[Key]):
     def _may_have(self, number: int, key: Key) -> bool:
         return not isinstance(key, str) or key.encode() in self._shards.get(number, EMPTY_SHARD)
 
+    def prune(self, number: int, keeps: Callable[[Any], bool]) -> list[Any]:
+        """Remove the entries of one shard whose value `keeps` rejects. Return the remaining values."""
+        shard = msgpack.unpackb(self._shards.get(number, EMPTY_SHARD), strict_map_key=False, use_list=False)
+        kept = {key: value for key, value in shard.items() if keeps(value)}
+        if len(kept) < len(shard):
+            self._count -= len(shard) - len(kept)
+            self._store(number, kept)
+        return list(kept.values())
+
     def remove(self, key: Key) -> None:
         number = shard_of(key)
         shard = self.shard(number)
@@ -113,10 +124,10 @@ class PackedMap(Generic[Key]):
         self._shards, self._last_entry_bytes = shards, {}
 
 
-def _split(shard: bytes) -> tuple[int, bytes]:
+def _split(shard: bytes) -> tuple[int, memoryview]:
     """Return the number of entries in a msgpack map, and the bytes after its header."""
     header = {0xDE: 3, 0xDF: 5}.get(shard[0], 1)
-    return shard[0] & 0x0F if header == 1 else int.from_bytes(shard[1:header], "big"), shard[header:]
+    return shard[0] & 0x0F if header == 1 else int.from_bytes(shard[1:header], "big"), memoryview(shard)[header:]
 
 
 def _pieces(shards: dict[int, bytes]) -> Iterator[bytes]:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from quorate.consensus.ledger.packed.packed_map import PackedMap, shard_of
 from quorate.consensus.ledger.packed.packed_rows import CHUNK_ROWS_MAX, PackedRows, Row
+from quorate.consensus.replica.snapshot_job import APPLIED_BYTES_PER_SECTION, REPLAY_SHARE
 
 pytestmark = pytest.mark.unit
 
@@ -123,3 +124,11 @@ def test_a_crowded_shard_has_the_bytes_of_a_packed_dict_after_any_change(seed: i
         stored = [data for piece in packed.freeze() for _, data in msgpack.unpackb(piece)]
         assert stored == ([msgpack.packb(model)] if model else [])
         assert len(packed) == len(model)
+
+
+def test_a_large_map_is_written_before_a_busy_node_needs_the_next_snapshot():
+    packed = PackedMap()
+    for key in range(2000):
+        packed.put(key, bytes(8000))  # as large as a shard of ten million idempotency keys
+    pieces = list(packed.freeze())
+    assert len(pieces) * APPLIED_BYTES_PER_SECTION < REPLAY_SHARE * sum(map(len, pieces))

@@ -1,4 +1,4 @@
-"""A full disk postpones a snapshot and does not stop the node."""
+"""When a snapshot is taken. A full disk postpones it and does not stop the node."""
 
 import errno
 import random
@@ -13,10 +13,11 @@ import pytest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.replica.replica import Replica
-from quorate.consensus.replica.snapshot_job import REPLAY_BYTES, RETRY_S, SnapshotJob
+from quorate.consensus.replica.snapshot_job import LARGE_BYTES, REPLAY_BYTES, RETRY_S, SnapshotJob
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk, DiskFull
 from quorate.consensus.storage.journal import SyncMode
+from quorate.consensus.storage.snapshots import Snapshot, SnapshotHead
 from quorate.consensus.transport.links import SocketLinks
 
 pytestmark = pytest.mark.unit
@@ -66,7 +67,7 @@ def replica(tmp_path: Path) -> Iterator[Replica]:
 
 def test_a_requested_snapshot_waits_for_the_retry_delay(replica: Replica) -> None:
     background = ManualExecutor()
-    job = SnapshotJob(replica.raft.snapshots, background, replica.config, index=1, now=0.0)
+    job = SnapshotJob(replica.raft.snapshots, background, replica.config, now=0.0)
     job.want()
     for _ in range(2):
         job.step(replica.raft, replica.ledger, 0.0)
@@ -84,7 +85,7 @@ def test_a_section_that_fails_during_a_step_is_reported_as_a_full_disk(
     replica: Replica, caplog: pytest.LogCaptureFixture
 ) -> None:
     background = ManualExecutor()
-    job = SnapshotJob(replica.raft.snapshots, background, replica.config, index=1, now=0.0)
+    job = SnapshotJob(replica.raft.snapshots, background, replica.config, now=0.0)
     job.want()
     job.step(replica.raft, replica.ledger, 0.0)
     while job.is_busy():
@@ -102,9 +103,20 @@ def test_a_section_that_fails_during_a_step_is_reported_as_a_full_disk(
 
 
 def test_large_entries_start_a_snapshot_before_its_time(replica: Replica) -> None:
-    job = SnapshotJob(replica.raft.snapshots, ManualExecutor(), replica.config, index=1, now=0.0)
+    job = SnapshotJob(replica.raft.snapshots, ManualExecutor(), replica.config, now=0.0)
     for is_due in (False, True):
         job.applied(REPLAY_BYTES)
         job.step(replica.raft, replica.ledger, 0.0)
+        assert job.is_busy() == is_due
+    job.abort()
+
+
+@pytest.mark.parametrize(("size_bytes", "due_s"), [(1000, 60), (LARGE_BYTES, 60), (3 * LARGE_BYTES, 180)])
+def test_a_large_ledger_is_written_less_often(replica, size_bytes, due_s):
+    job = SnapshotJob(replica.raft.snapshots, ManualExecutor(), replica.config, now=0.0)
+    head = SnapshotHead(last=(b"", 1, 0), before=(b"", 0, 0), members=())
+    job.loaded(Snapshot(head=head, sections=[("bindings.0", bytes(size_bytes))]))
+    for now, is_due in ((due_s - 1, False), (due_s, True)):
+        job.step(replica.raft, replica.ledger, now)
         assert job.is_busy() == is_due
     job.abort()

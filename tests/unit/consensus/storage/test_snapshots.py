@@ -388,3 +388,19 @@ def test_a_full_disk_interrupts_a_transfer_which_then_goes_on() -> None:
     receiver = transferred(source, store)
 
     assert receiver.finish().head.last[1] == 50
+
+
+def test_a_start_reads_its_snapshot_once():
+    disk = new_disk()
+    save_snapshot(opened(disk).snapshots, 10)
+    store = opened(disk).snapshots
+    disk.flip_bit(max(snapshots(disk)), 100, 0)  # which a second read would notice
+    assert index_of_newest(store) == 10
+
+
+def test_a_snapshot_that_is_written_after_the_start_is_the_newest():
+    disk = new_disk()
+    save_snapshot(opened(disk).snapshots, 10)
+    store = opened(disk).snapshots
+    save_snapshot(store, 20)
+    assert index_of_newest(store) == 20
