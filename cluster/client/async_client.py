@@ -230,7 +230,10 @@ class AsyncClient:
         self, keys: Sequence[int], *, kill: bool = False, timeout_s: float | None = None
     ) -> list[Cancellation]:
         """Cancel tasks. See `Client.cancel`."""
-        return await self._run(self._conversation.cancel(keys, kill, self._or_default(timeout_s)))
+        steps = self._conversation.cancel(
+            keys, kill, self._or_default(timeout_s), is_timeout_per_request=timeout_s is None
+        )
+        return await self._run(steps)
 
     async def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:
         """Wait until a task has finished and return its result. See `Client.result`."""

@@ -306,7 +306,8 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
             One `Submitted` per task, in order. Check each one's `error`.
 
         Raises:
-            Refused: A whole request was rejected, for example because of an invalid token.
+            Refused: A whole request was rejected, for example because of an invalid token. The exception's `answers`
+                shows which tasks were stored before that.
             Unavailable: No keys could be reserved, so no task was sent.
         """
         with traced_submit(tasks, lambda: node_attributes(self._conversation.last_asked)) as traced:
@@ -377,13 +378,17 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         Args:
             keys: The tasks' keys.
             kill: Kill the workers of tasks that have not stopped after one second.
-            timeout_s: Deadline in seconds. The default is the client's.
+            timeout_s: Deadline in seconds for the whole call. By default, each request of up to 1,000 tasks gets the
+                client's timeout.
 
         Returns:
             One `Cancellation` per key, in order. The state `UNSURE` means that the task may be running on a node that
             did not respond before the deadline; call again.
         """
-        return self._run(self._conversation.cancel(keys, kill, self._or_default(timeout_s)))
+        steps = self._conversation.cancel(
+            keys, kill, self._or_default(timeout_s), is_timeout_per_request=timeout_s is None
+        )
+        return self._run(steps)
 
     def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:
         """Wait until a task has finished and return its result.

@@ -28,6 +28,7 @@ from quorate.cluster.values.errors import (
     Exhausted,
     NobodyThere,
     QuorateError,
+    Refused,
     ResultGone,
     TaskDead,
     Unavailable,
@@ -140,6 +141,10 @@ class Conversation:
                     )
                 pending = still_pending(set(batch))
                 continue
+            except Refused as error:
+                if on_keys_assigned is None:
+                    error.answers = tuple(_completed(answers, keys, str(error), "invalid"))
+                raise
             except Unavailable as error:  # the tasks may have been stored, so a retry must use the same keys
                 for index in pending:
                     answers[index] = Submitted(key=keys[index], error=str(error), code="unavailable")
@@ -162,18 +167,14 @@ class Conversation:
                     break
                 yield Pause(pause_s=pause_s)
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)
-        return [
-            answer or Submitted(key=key, error="the deadline passed before the task was sent", code="unavailable")
-            for answer, key in zip(answers, keys, strict=True)
-        ]
+        return _completed(answers, keys, "the deadline passed before the task was sent", "unavailable")
 
     def status(self, keys: Sequence[int], with_result: bool, timeout_s: float) -> Steps[list[TaskStatus]]:
-        """Return the status of each task in order, including its encoded result if `with_result` is set."""
-        deadline = self.clock() + timeout_s
+        """Return the status of each task in order, with its encoded result if asked. Each request gets `timeout_s`."""
         statuses: list[TaskStatus] = []
         for part in key_parts(keys):
             request = pb.StatusRequest(keys=part, with_result=with_result)
-            response = yield from self.call("Status", request, deadline)
+            response = yield from self.call("Status", request, self.clock() + timeout_s)
             statuses += [wire.status_from_message(message) for message in response.tasks]
         return statuses
 
@@ -231,11 +232,13 @@ class Conversation:
                     return f"; task {one.key} has failed and is being retried, last error: {error}" if error else ""
         return ""
 
-    def cancel(self, keys: Sequence[int], is_forced: bool, timeout_s: float) -> Steps[list[Cancellation]]:
+    def cancel(
+        self, keys: Sequence[int], is_forced: bool, timeout_s: float, *, is_timeout_per_request: bool = False
+    ) -> Steps[list[Cancellation]]:
         """Cancel tasks and return the answers in order. Raises `Unavailable`.
 
         `is_forced` kills the workers of tasks that do not stop. The answer `UNSURE` means that an unresponsive node may
-        be running the task, so those tasks are retried until the deadline.
+        be running the task, so those tasks are retried until the deadline. `is_timeout_per_request` is as for `submit`.
         """
         deadline = self.clock() + timeout_s
         answers: dict[int, Cancellation] = {}
@@ -248,6 +251,8 @@ class Conversation:
                 part = [key for key in part if answers[key].state is CancelState.UNSURE]
                 if part:
                     self._use_next_node()
+                elif is_timeout_per_request:
+                    deadline = self.clock() + timeout_s
                 if self.clock() + pause_s >= deadline:
                     break
                 if part:
@@ -357,6 +362,11 @@ class Conversation:
 
     def _use_next_node(self) -> None:
         self._current = (self._current + 1) % len(self.addresses)
+
+
+def _completed(answers: Sequence[Submitted | None], keys: Sequence[int], error: str, code: str) -> list[Submitted]:
+    """Return the answers, with this error for each task that has none."""
+    return [answer or Submitted(key=key, error=error, code=code) for answer, key in zip(answers, keys, strict=True)]
 
 
 def _fail_successors(

@@ -281,7 +281,7 @@ class TaskGroup(_Group[TaskHandle]):
 
         Args:
             kill: Kill the workers of tasks that have not stopped after one second.
-            timeout_s: Deadline in seconds. The default is the client's.
+            timeout_s: Deadline in seconds, as for `Client.cancel`.
 
         Returns:
             One `Cancellation` per task, in order.

@@ -10,8 +10,8 @@ from quorate.cluster.client.conversation import Conversation, Pause
 from quorate.cluster.client.submitting.bulk_submit import BulkSubmit
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
-from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.task import NewTask, Submitted
+from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
 
 pytestmark = pytest.mark.unit
 
@@ -19,20 +19,24 @@ TASKS = 20 * wire.TASKS_MAX
 REQUEST_TIMEOUT_S = 5.0
 
 
-class SlowNode:
-    """Takes a second for each submit request, and stops answering `failing` once it has stored `stored_max` tasks."""
+def cancelled(key):
+    return TaskStatus(key=key, state=TaskState.CANCELLED)
 
-    def __init__(self, failing=(), stored_max=math.inf):
+
+class SlowNode:
+    """Takes a second for each request, and stops answering `failing` once it has stored `stored_max` tasks."""
+
+    def __init__(self, failing=(), stored_max=math.inf, error=None):
         self.now, self.stored, self._next_key = 0.0, [], 1
-        self._failing, self._stored_max = failing, stored_max
+        self._failing, self._stored_max, self._error = failing, stored_max, error
+        self.conversation = Conversation(["a:1"], keys_block=1, clock=lambda: self.now)
 
     def submit(self, timeout_s=None, order_key=""):
-        conversation = Conversation(["a:1"], keys_block=1, clock=lambda: self.now)
         tasks = [NewTask(handler="add", arguments=b"", order_key=order_key)] * TASKS
-        bulk = BulkSubmit(conversation, tasks, timeout_s, REQUEST_TIMEOUT_S)
-        return bulk.join(self._serve(bulk.submit(part)) for part in bulk.parts)
+        bulk = BulkSubmit(self.conversation, tasks, timeout_s, REQUEST_TIMEOUT_S)
+        return bulk.join(self.serve(bulk.submit(part)) for part in bulk.parts)
 
-    def _serve(self, steps):
+    def serve(self, steps):
         try:
             step = next(steps)
             while True:
@@ -41,7 +45,7 @@ class SlowNode:
                     step = steps.send(None)
                 elif step.timeout_s < 1 or (step.method in self._failing and len(self.stored) >= self._stored_max):
                     self.now += step.timeout_s
-                    step = steps.throw(Unavailable("a:1 did not answer in time"))
+                    step = steps.throw(self._error or Unavailable("a:1 did not answer in time"))
                 else:
                     step = steps.send(self._answer(step.method, step.request))
         except StopIteration as end:
@@ -51,8 +55,13 @@ class SlowNode:
         if method == "Reserve":
             self._next_key += request.count
             return pb.ReserveResponse(first=self._next_key - request.count, count=request.count)
-        keys = [task.key for task in wire.tasks_from_message(request)]
         self.now += 1.0
+        if method == "Status":
+            return pb.StatusResponse(tasks=[wire.status_to_message(cancelled(key)) for key in request.keys])
+        if method == "Cancel":
+            answers = [Cancellation(key=key, state=CancelState.CANCELLED) for key in request.keys]
+            return pb.CancelResponse(tasks=map(wire.cancellation_to_message, answers))
+        keys = [task.key for task in wire.tasks_from_message(request)]
         self.stored += keys
         return wire.submitted_to_message([Submitted(key=key) for key in keys])
 
@@ -88,3 +97,22 @@ def test_an_outage_costs_one_timeout_and_the_stored_tasks_keep_their_answers(fai
 def test_the_call_raises_if_no_keys_can_be_reserved():
     with pytest.raises(Unavailable, match="no node is available"):
         SlowNode(("Reserve",), stored_max=0).submit()
+
+
+@pytest.mark.parametrize(("order_key", "failing"), [("", "Reserve"), ("", "Submit"), ("one", "Submit")])
+def test_a_refusal_halfway_tells_which_tasks_were_stored(order_key, failing):
+    node = SlowNode((failing,), stored_max=3000, error=Refused("the token is not valid"))
+    with pytest.raises(Refused, match="the token is not valid") as refusal:
+        node.submit(order_key=order_key)
+    answers = refusal.value.answers
+    assert len(answers) == TASKS > len(node.stored) >= 3000
+    assert [answer.key for answer in answers if answer.error is None] == node.stored
+
+
+def test_many_statuses_and_cancellations_may_take_longer_than_the_default_timeout():
+    node, keys = SlowNode(), list(range(1, TASKS + 1))
+    assert node.serve(node.conversation.status(keys, False, REQUEST_TIMEOUT_S)) == [cancelled(key) for key in keys]
+    answers = node.serve(node.conversation.cancel(keys, False, REQUEST_TIMEOUT_S, is_timeout_per_request=True))
+    assert [answer.key for answer in answers] == keys
+    with pytest.raises(Unavailable):
+        node.serve(node.conversation.cancel(keys, False, REQUEST_TIMEOUT_S))
