@@ -146,13 +146,13 @@ def encode_value(value: object) -> bytes:
     if type(value) is Encoded:
         return _check_size(value, "value")
     try:
-        require_plain(value, "value", 0)
+        require_plain(value, "value")
     except PayloadError:
         pass
     else:
         return _encode(value, "value")
     plain = nearest_value(value)
-    require_plain(plain, "value", 0)
+    require_plain(plain, "value")
     if repairs := find_repairs(value, plain, Use.CONVERTIBLE, "value"):
         with suppress(PayloadError):  # a result that fits only without its repairs is better than none
             return _encode(plain, "value", repairs=repairs)
@@ -223,7 +223,7 @@ def encode_call(args: Sequence[object], kwargs: Mapping[str, object], use_of: Ca
     # Most calls contain only supported types, and are encoded as they are. Others are converted below.
     call = [list(args), dict(kwargs)]
     try:
-        require_plain(call, "arguments", 0)
+        require_plain(call, "arguments")
     except PayloadError:
         pass
     else:
@@ -242,7 +242,7 @@ def encode_call(args: Sequence[object], kwargs: Mapping[str, object], use_of: Ca
     named = {name: convert(name, value) for name, value in zip(names, kwargs.values(), strict=True)}
     positional = [convert(position, value) for position, value in enumerate(args)]
     call = [positional, named]
-    require_plain(call, "arguments", 0)
+    require_plain(call, "arguments")
     repairs = {one: find_repairs(*forms, use_of(one), f"arguments[{one!r}]") for one, forms in typed.items()}
     return _encode_typed(call, repairs)
 
@@ -255,7 +255,7 @@ def with_keyword(arguments: bytes, name: str, value: object) -> bytes:
     """Return encoded arguments with one more keyword argument, which must be a plain value. Raises `PayloadError`."""
     args, kwargs, typed = decode_call(arguments)
     call = [args, {**kwargs, name: value}]
-    require_plain(call, "arguments", 0)
+    require_plain(call, "arguments")
     return _encode_typed(call, {one: typed[one] for one in sorted(typed, key=repr) if one != name})
 
 

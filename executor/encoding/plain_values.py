@@ -30,42 +30,52 @@ _COPIES: dict[Any, Callable[[Any], object]] = {
     bytes: bytes.__bytes__,
 }
 _SCALAR_TYPES = tuple(_COPIES)
-_PLAIN = frozenset({type(None), bool, float, bytes})  # every value of these types can be encoded
+_PLAIN = frozenset({type(None), bool, float, bytes, Decimal, UUID, date})  # every value of these types can be encoded
 _TEXT_MODULES = ("ipaddress", "pydantic.networks")  # their address and URL types are converted to strings
 DEPTH_MAX = 100
+_TOO_DEEP = f"nested deeper than {DEPTH_MAX} (or it contains itself); flatten it"
 
 
-def require_plain(value: object, path: str, depth: int) -> None:
+def require_plain(value: object, path: str) -> None:
     """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
+    if (problem := _first_problem(value, 0)) is not None:
+        where, why = path + problem[0], problem[1]
+        raise PayloadError(f"{where[:200] if why is _TOO_DEEP else where}: {why}")
+
+
+def _first_problem(value: Any, depth: int) -> tuple[str, str] | None:
+    """Return the path below `value` and the reason. Paths are built only then, because they cost more than the checks."""
     kind = type(value)
-    if kind in _PLAIN or kind is Decimal or kind is UUID or kind is date:
-        return
-    if isinstance(value, int) and kind is int:
-        if not -(2**63) <= value < 2**64:
-            raise PayloadError(f"{path}: the int has more than 64 bits; send it as str or Decimal")
-    elif isinstance(value, str) and kind is str:
+    if kind is str:
         try:
             value.encode()
         except UnicodeEncodeError as error:
-            raise PayloadError(f"{path}: the str is not valid Unicode ({error.reason}); send bytes") from None
-    elif isinstance(value, datetime) and kind is datetime:
+            return "", f"the str is not valid Unicode ({error.reason}); send bytes"
+    elif kind is int:
+        if not -(2**63) <= value < 2**64:
+            return "", "the int has more than 64 bits; send it as str or Decimal"
+    elif kind in _PLAIN:
+        pass
+    elif kind is datetime:
         if value.utcoffset() is None:
-            raise PayloadError(f"{path}: the datetime has no time zone; set one, such as tzinfo=timezone.utc")
+            return "", "the datetime has no time zone; set one, such as tzinfo=timezone.utc"
     elif depth >= DEPTH_MAX:
-        raise PayloadError(f"{path[:200]}: nested deeper than {DEPTH_MAX} (or it contains itself); flatten it")
-    elif isinstance(value, list | tuple) and kind in (list, tuple):
+        return "", _TOO_DEEP
+    elif kind is list or kind is tuple:
         for index, item in enumerate(value):
-            if type(item) not in _PLAIN:
-                require_plain(item, f"{path}[{index}]", depth + 1)
-    elif isinstance(value, dict) and kind is dict:
+            if type(item) not in _PLAIN and (problem := _first_problem(item, depth + 1)):
+                return f"[{index}]{problem[0]}", problem[1]
+    elif kind is dict:
         for name, item in value.items():
-            if type(name) not in (str, int):
-                raise PayloadError(f"{path}: a dict key is a {type(name).__name__}; use str or int keys")
-            require_plain(name, f"{path} key {name!r}", depth + 1)
-            # Shorten a long key, because the path is copied for every value below it.
-            require_plain(item, f"{path}[{name!r:.100}]", depth + 1)
+            if type(name) is not str and type(name) is not int:
+                return "", f"a dict key is a {type(name).__name__}; use str or int keys"
+            if problem := _first_problem(name, depth + 1):
+                return f" key {name!r}", problem[1]
+            if problem := _first_problem(item, depth + 1):
+                return f"[{name!r:.100}]{problem[0]}", problem[1]
     else:
-        raise PayloadError(f"{path}: a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first")
+        return "", f"a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first"
+    return None
 
 
 def equal_value(value: object, depth: int = 0) -> object:

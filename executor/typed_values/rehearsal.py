@@ -110,7 +110,7 @@ def _model_repair(sent: Any, plain: Any, use: Use, path: str) -> Repair | None:
         if added:
             start["subclass_fields"] = added
         try:
-            require_plain([start.get("fields"), start.get("by_alias")], path, 0)
+            require_plain([start.get("fields"), start.get("by_alias")], path)
             built = converter.repaired_model(plain, type(sent), start, path)
             repair = start | _Comparison(converter).values(sent, built, start.get("fields", plain), path)
         except Unresolved:
