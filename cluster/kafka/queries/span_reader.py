@@ -27,8 +27,11 @@ POLL_S = 0.1
 Batch = tuple[PartitionId, Sequence[Message], Span]  # the span is the one that the messages cover
 
 
-def span_consumer(kafka: KafkaAccess | str, *, group: str) -> Consumer:
-    """Return a consumer for `read_spans`. `group` is used only to look up committed offsets, and is never joined."""
+def span_consumer(kafka: KafkaAccess | str, *, group: str, saves_memory: bool = False) -> Consumer:
+    """Return a consumer for `read_spans`. `group` is used only to look up committed offsets, and is never joined.
+
+    `saves_memory` is for a consumer that stays open. It needs more requests, but about 25 MB less for small records.
+    """
     settings = {
         "group.id": group,
         "enable.auto.commit": False,
@@ -40,6 +43,8 @@ def span_consumer(kafka: KafkaAccess | str, *, group: str) -> Consumer:
         "queued.max.messages.kbytes": 4_096,
         "log_level": 0,
     }
+    if saves_memory:
+        settings |= {"max.partition.fetch.bytes": 65_536, "queued.min.messages": 2 * BATCH_RECORDS_MAX}
     return Consumer(KafkaAccess.of(kafka).consumer(settings))
 
 

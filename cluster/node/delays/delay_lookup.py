@@ -207,7 +207,7 @@ class DelayLookup:
             return False
 
     def _new_consumer(self, deadline: float) -> Consumer:
-        consumer = span_consumer(self._kafka, group=self._group)
+        consumer = span_consumer(self._kafka, group=self._group, saves_memory=True)
         # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
         consumer.list_topics(timeout=_left_s(deadline))
         return consumer
