@@ -9,13 +9,14 @@ from pathlib import Path
 import grpc
 import pytest
 
-from bench import balance, busy_day, failover, fairness, lanes, latency, ledger
+from bench import balance, busy_day, failover, fairness, lanes, latency, ledger, versus
 from bench.harness.big_ledger import big_ledger, create_data_directory
 from bench.harness.node_group import NodeGroup
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
 from bench.peers.grpc_calls import Calls
 from bench.peers.python_peers import noop_tasks_per_s
 from bench.plots import flood_charts
+from bench.workloads import turns
 from bench.workloads.__main__ import in_pools, on_node
 from bench.workloads.catalog import WORKLOADS
 
@@ -140,3 +141,10 @@ def test_a_real_workload_runs_on_a_node_and_in_a_plain_pool(kafka: str, tmp_path
 def test_thousands_of_tenants_all_run_in_the_busy_day_benchmark(tmp_path: Path, kafka: str) -> None:
     figures = busy_day.measure("tenants", 0.006, kafka, tmp_path / "node")
     assert (figures["tenants_refused"], figures["tenants_run_s"] > 0) == (0, True)
+
+
+@pytest.mark.timeout(240)
+def test_an_exported_commit_runs_a_turn_of_every_workload(tmp_path, kafka):
+    versus.export("HEAD", tmp_path / "tree")
+    with versus.side(tmp_path / "tree", tmp_path / "cluster", kafka, nodes=1) as turn:
+        assert min(map(turn, turns.WORKLOADS)) > 0
