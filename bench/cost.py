@@ -72,6 +72,10 @@ class ResourceUsage:
         written = sum(process.io_counters().write_bytes for process in processes)
         return cls(cpu_ns=times, timeslices=timeslices, written_bytes=written)
 
+    def cpu_s_since(self, earlier: ResourceUsage) -> float:
+        """Return the CPU time used since `earlier`, except by threads that have ended."""
+        return sum(ns - earlier.cpu_ns.get(thread, 0) for thread, ns in self.cpu_ns.items()) / 1e9
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:

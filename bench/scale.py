@@ -66,14 +66,10 @@ QUICK = Size(rounds=1, seconds=5.0, nodes=(3, 6, 12), waiting=100_000)
 def cores_used(pids: Sequence[int], seconds: float) -> dict[int, float]:
     """Return how many cores each node and its workers use over `seconds`."""
     process_trees = {pid: with_descendants([pid]) for pid in pids}
-    before, began = {pid: cpu_s(tree) for pid, tree in process_trees.items()}, time.monotonic()
+    before, began = {pid: ResourceUsage.now(tree) for pid, tree in process_trees.items()}, time.monotonic()
     time.sleep(seconds)
     span_s = time.monotonic() - began
-    return {pid: (cpu_s(tree) - before[pid]) / span_s for pid, tree in process_trees.items()}
-
-
-def cpu_s(processes: Sequence[psutil.Process]) -> float:
-    return sum(ResourceUsage.now(processes).cpu_ns.values()) / 1e9
+    return {pid: ResourceUsage.now(tree).cpu_s_since(before[pid]) / span_s for pid, tree in process_trees.items()}
 
 
 def leader_of(running: RunningCluster) -> int:

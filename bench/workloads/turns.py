@@ -16,11 +16,11 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from bench.cost import THREADS
+from bench.cost import THREADS, ResourceUsage
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
 from bench.latency import load
-from bench.scale import VOTERS, cpu_s
+from bench.scale import VOTERS
 from bench.workloads.drain import with_descendants
 
 HANDLERS = ("bench.handlers.turn_handlers", *FLOOD_HANDLERS)
@@ -61,11 +61,11 @@ def start(per_s: int, running: RunningCluster) -> float:
 
 def single_cpu(running: RunningCluster) -> float:
     processes = with_descendants([int(node["pid"]) for node in running.nodes])
-    before_s = cpu_s(processes)
+    before = ResourceUsage.now(processes)
     sent = open_loop(lambda _due: running.client.submit("nothing"), per_s=200, seconds=TURN_S, threads=THREADS)
     if sent.failed:
         raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
-    return (cpu_s(processes) - before_s) / sent.count
+    return ResourceUsage.now(processes).cpu_s_since(before) / sent.count
 
 
 WORKLOADS: dict[str, Callable[[RunningCluster], float]] = {  # each returns seconds per task
