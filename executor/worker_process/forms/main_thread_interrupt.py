@@ -83,14 +83,18 @@ class MainThreadInterrupt:
         return self._foreign_interrupt is not None and self._deadline_s < math.inf
 
     def tick(self, now_s: float) -> None:
-        """Interrupt the running foreign handler if its deadline has passed, and repeat an unnoticed cancellation.
+        """Interrupt the running task if it has outlived its deadline or its cancellation.
 
-        A signal that arrives just before the main thread enters a blocking system call does not wake it.
+        A Python task may have missed its signal: one that arrives just before a blocking system call does not wake the
+        thread, and a task that calls `signal.alarm` replaces the timer.
         """
         if self._is_cancel_pending:
             signal.pthread_kill(self._main_thread_id, signal.SIGUSR1)
-        if self.has_foreign_deadline and now_s >= self._deadline_s and self.running == self._armed_number:
-            self._interrupt_foreign(TimeLimitExceeded)
+        if self.running == self._armed_number and now_s >= self._deadline_s:
+            if self._foreign_interrupt is not None:
+                self._interrupt_foreign(TimeLimitExceeded)
+            else:
+                signal.pthread_kill(self._main_thread_id, signal.SIGALRM)
 
     def _interrupt_foreign(self, why: Interrupt) -> None:
         """Call the foreign handler's interrupt function, unless its task has already been interrupted."""
@@ -109,18 +113,16 @@ class MainThreadInterrupt:
         Consecutive short tasks share one timer. A timer that will fire before the new deadline is left running, and
         `_on_timer` then sets it again for the remaining time.
         """
-        self._armed_number, self._foreign_interrupt, self._timeout_error = self.running, foreign, error
+        previous_s, self._foreign_interrupt, self._timeout_error = self._deadline_s, foreign, error
+        self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
+        self._armed_number = self.running  # last, so that the previous task's deadline never applies to this one
         if foreign is not None:
-            self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
             return
         if timeout_s is None:
-            self._deadline_s = math.inf
             if self.is_timer_set:
                 self.is_timer_set = False
                 signal.setitimer(signal.ITIMER_REAL, 0)
-            return
-        previous_s, self._deadline_s = self._deadline_s, time.monotonic() + timeout_s
-        if not self.is_timer_set or previous_s > self._deadline_s:
+        elif not self.is_timer_set or previous_s > self._deadline_s:
             self._set_timer(timeout_s)
 
     def _set_timer(self, after_s: float) -> None:

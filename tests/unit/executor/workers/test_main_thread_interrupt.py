@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -102,4 +103,16 @@ def test_a_cancellation_that_the_task_has_not_noticed_is_repeated(interrupts: Ma
         interrupts.tick(0.0)
     interrupts.running = 8
     interrupts.tick(1.0)
+    assert interrupts.interrupted == 7
+
+
+def test_a_timeout_is_enforced_after_the_task_has_cleared_the_timer(interrupts: MainThreadInterrupt) -> None:
+    interrupts.running = 7
+    interrupts.set_timeout(0.05)
+    signal.alarm(0)  # as libraries do that have a timeout of their own
+    time.sleep(0.05)
+    with pytest.raises(TimeLimitExceeded):
+        interrupts.tick(time.monotonic())
+    interrupts.running = 8
+    interrupts.tick(time.monotonic())
     assert interrupts.interrupted == 7
