@@ -9,26 +9,60 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 
+from quorate.cluster.node.submitting.confirmed_store import why_ledger_failed
+from quorate.cluster.values.errors import Unavailable
 from quorate.consensus import ConsensusError, KeyService
 
 BLOCK_KEYS_MIN = 64
 BLOCK_KEYS_MAX = 65_536
+OWNERSHIP_UNCONFIRMED = "a quorum has not yet confirmed that this cluster owns the Kafka topics"
 
 
 class KeyBlocks:
-    """Issues task keys. Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys."""
+    """Issues task keys. Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys.
 
-    def __init__(self, ledger: KeyService) -> None:
-        self._ledger = ledger
+    `may_issue_keys` waits up to the given seconds until keys may be issued, and returns whether they may.
+    """
+
+    def __init__(self, ledger: KeyService, may_issue_keys: Callable[[float], bool]) -> None:
+        self._ledger, self._may_issue_keys = ledger, may_issue_keys
         self._lock = threading.Lock()
         self._free: deque[range] = deque()
         self._prefetch: Future[range] | None = None
         self._block_size = BLOCK_KEYS_MIN
 
-    def issue_keys(self, count: int, *, timeout_s: float) -> list[int]:
-        """Return `count` new keys. Raises `ConsensusError` or `TimeoutError` if no block is reserved in time."""
+    def reserve(self, count: int, *, timeout_s: float) -> range:
+        """Reserve consecutive keys for a client to use in later submits. Raises `Unavailable`."""
+        if not 1 <= count <= BLOCK_KEYS_MAX:
+            raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {BLOCK_KEYS_MAX}")
+        try:
+            return self._ledger.reserve(count, timeout_s=self._await_permission(timeout_s))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"cannot reserve keys: {why_ledger_failed(self._ledger, error)}") from error
+
+    def issue_keys(self, count: int, timeout_s: float) -> list[int]:
+        """Return `count` new keys from the blocks that this node reserves for itself. Raises `Unavailable`."""
+        if count == 0:
+            return []
+        deadline = time.monotonic() + timeout_s
+        if not self._may_issue_keys(timeout_s):
+            raise Unavailable(f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}")
+        try:
+            return self._draw(count, max(0.0, deadline - time.monotonic()))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"cannot reserve keys for new tasks: {why_ledger_failed(self._ledger, error)}") from error
+
+    def _await_permission(self, timeout_s: float) -> float:
+        """Wait until keys may be issued, and return the remaining time. Raises `TimeoutError`."""
+        deadline = time.monotonic() + timeout_s
+        if not self._may_issue_keys(timeout_s):
+            raise TimeoutError(OWNERSHIP_UNCONFIRMED)
+        return max(0.0, deadline - time.monotonic())
+
+    def _draw(self, count: int, timeout_s: float) -> list[int]:
         drawn: list[int] = []
         deadline = time.monotonic() + timeout_s
         if not self._lock.acquire(timeout=timeout_s):
