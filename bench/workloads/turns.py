@@ -29,12 +29,20 @@ SETTLE_S = 0.3  # so that the end of a turn does not overlap the other side's ne
 TIMEOUT_S = 120.0
 
 
-def round_trip(running: RunningCluster) -> float:
+def median_s(call: Callable[[], object]) -> float:
     times_s, deadline = [], time.perf_counter() + TURN_S
     while (started := time.perf_counter()) < deadline:
-        running.client.submit("send", 1).result(TIMEOUT_S)
+        call()
         times_s.append(time.perf_counter() - started)
     return statistics.median(times_s)
+
+
+def round_trip(running: RunningCluster) -> float:
+    return median_s(lambda: running.client.submit("send", 1).result(TIMEOUT_S))
+
+
+def collect(count: int, running: RunningCluster) -> float:
+    return median_s(lambda: list(running.client.submit_many("send", zip(range(count))).results(TIMEOUT_S))) / count
 
 
 def until_done(count: int, order_key: str, running: RunningCluster) -> float:
@@ -70,6 +78,8 @@ def single_cpu(running: RunningCluster) -> float:
 
 WORKLOADS: dict[str, Callable[[RunningCluster], float]] = {  # each returns seconds per task
     "round_trip": round_trip,
+    "collect_10": partial(collect, 10),
+    "collect_30000": partial(collect, 30_000),
     "one_order_key": partial(until_done, 200, "one"),
     "start_200": partial(start, 200),
     "start_1000": partial(start, 1000),

@@ -162,7 +162,7 @@ class Conversation:
             if is_timeout_per_request and not repeat:
                 deadline = self.clock() + timeout_s
             if not repeat.isdisjoint(pending):  # some tasks are to be sent again
-                self._use_next_node()  # before the deadline check, so that the next call does not start at a slow node
+                self.use_next_node()  # before the deadline check, so that the next call does not start at a slow node
                 if self.clock() + pause_s >= deadline:
                     break
                 yield Pause(pause_s=pause_s)
@@ -195,7 +195,7 @@ class Conversation:
             response = yield from self.call("Wait", request, deadline + 1.0, attempt_s=WAIT_SLICE_S + 1.0)
             statuses += map(wire.status_from_message, response.tasks)
             if len(response.open_keys) == len(part):  # none of them has finished
-                self._use_next_node()  # this node may be cut off from the others, and not see tasks finish
+                self.use_next_node()  # this node may be cut off from the others, and not see tasks finish
             unfinished = list(response.open_keys) + unfinished[len(part) :]
             if response.open_keys and self.clock() - sent_at < request.timeout_s / 2:  # the node is too busy to block
                 yield Pause(pause_s=min(BUSY_PAUSE_S, max(0.0, deadline - self.clock())))
@@ -250,7 +250,7 @@ class Conversation:
                 answers |= {one.key: wire.cancellation_from_message(one) for one in response.tasks}
                 part = [key for key in part if answers[key].state is CancelState.UNSURE]
                 if part:
-                    self._use_next_node()
+                    self.use_next_node()
                 elif is_timeout_per_request:
                     deadline = self.clock() + timeout_s
                 if self.clock() + pause_s >= deadline:
@@ -291,7 +291,7 @@ class Conversation:
                 )
             if self.clock() >= grace_end:
                 raise WaitTimeout(f"task {key} has finished, but no node can return its result yet: try again")
-            self._use_next_node()
+            self.use_next_node()
             yield Pause(pause_s=RESULT_PAUSE_S)
 
     def forget_keys(self) -> None:
@@ -345,7 +345,7 @@ class Conversation:
                 # An error after the deadline is probably our own timeout, so an earlier error says more.
                 if last_error is None or self.clock() < deadline:
                     last_error = error
-            self._use_next_node()
+            self.use_next_node()
             failures += 1
             is_unreachable = (
                 refused_connections == failures
@@ -360,7 +360,7 @@ class Conversation:
                 yield Pause(pause_s=max(min(pause_s, deadline - self.clock()), 0.0))
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)
 
-    def _use_next_node(self) -> None:
+    def use_next_node(self) -> None:
         self._current = (self._current + 1) % len(self.addresses)
 
 

@@ -6,9 +6,10 @@ that were submitted together have adjacent keys, so 100,000 of them usually take
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 
-COUNT_KEYS_MAX = 200_000  # per call; costs a node a few milliseconds even if no task has finished
+COUNT_KEYS_MAX = 200_000  # per call; costs a node about 30 ms if no task has finished
 KEY_MAX = 2**63 - 1
 
 
@@ -42,6 +43,17 @@ def decode_runs(runs: Sequence[int], *, keys_max: int = COUNT_KEYS_MAX) -> list[
     if runs[0] < 1 or found[-1].stop > KEY_MAX:
         raise ValueError("keys must be positive 63-bit integers")
     return found
+
+
+def keys_outside(runs: Sequence[int], subset: Sequence[int]) -> Iterator[int]:
+    """Yield the keys of `runs` that are not in `subset`, without visiting those that are."""
+    skipped = deque(_ranges(subset))
+    for run in _ranges(runs):
+        start = run.start
+        while skipped and skipped[0].start < run.stop:
+            yield from range(start, skipped[0].start)
+            start = skipped.popleft().stop
+        yield from range(start, run.stop)
 
 
 def _ranges(runs: Sequence[int]) -> Iterator[range]:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Any, TypeVar
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from quorate.cluster.client.conversation import Ask, Conversation, Pause, Steps
 from quorate.cluster.client.group_follower import RESULTS_PER_CALL, EndedTask, GroupFollower, RemainingTasks
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
-from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_runs
+from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_runs, keys_outside
 from quorate.cluster.rpc.mirror import fill
 from quorate.cluster.values.errors import Refused, TaskDead, WaitTimeout, WasCancelled
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
@@ -25,14 +27,22 @@ class Node:
 
     def __init__(self) -> None:
         self.now = 0.0
-        self.talk = Conversation(["h:1"], keys_block=1, clock=lambda: self.now)
+        self.talk = Conversation(["h:1", "h:2"], keys_block=1, clock=lambda: self.now)
         self.ends: dict[int, TaskStatus] = {}
         self.ends_at: dict[float, TaskStatus] = {}
         self.results_max = 10_000
+        self.is_busy, self.answer_s = False, 0.0
         self.asked: list[str] = []
+        self.cut_off = ""  # the address of a node that sees no task finish
 
     def done(self, key: int, result: bytes | None = b"r") -> None:
         self.ends[key] = TaskStatus(key=key, state=TaskState.DONE, result=result)
+
+    def move_to(self, now: float) -> None:
+        self.now = now
+        for at in [at for at in self.ends_at if at <= now]:
+            status = self.ends_at.pop(at)
+            self.ends[status.key] = status
 
     def run(self, steps: Steps[Value]) -> Value:
         answer: Any = None
@@ -41,13 +51,11 @@ class Node:
             while True:
                 match step:
                     case Pause(pause_s=pause_s):
-                        self.now += pause_s
-                        for at in [at for at in self.ends_at if at <= self.now]:
-                            status = self.ends_at.pop(at)
-                            self.ends[status.key] = status
+                        self.move_to(self.now + pause_s)
                         step = steps.send(None)
                     case Ask(method=method, request=request):
                         self.asked.append(method)
+                        self.move_to(self.now + self.answer_s)
                         try:
                             answer = getattr(self, method)(request)
                         except Refused as error:
@@ -60,10 +68,17 @@ class Node:
 
     def Count(self, request: pb.CountRequest) -> pb.CountResponse:
         keys = [key for part in decode_runs(request.runs) for key in part]
-        left = [key for key in keys if key not in self.ends]
-        states = [self.ends[key].state for key in keys if key in self.ends]
+        ends = {} if self.talk.last_asked == self.cut_off else self.ends
+        left = [key for key in keys if key not in ends]
+        states = [ends[key].state for key in keys if key in ends]
         counts = TaskCounts(done=states.count(TaskState.DONE), dead=states.count(TaskState.DEAD), waiting=len(left))
         return pb.CountResponse(counts=fill(pb.TaskCounts(), counts), open_runs=encode_runs(left))
+
+    def Wait(self, request: pb.WaitRequest) -> pb.WaitResponse:
+        deadline = self.now + (0.0 if self.is_busy else request.timeout_s)
+        while (left := [key for key in request.keys if key not in self.ends]) and self.now < deadline:
+            self.move_to(min([deadline, *self.ends_at]))
+        return pb.WaitResponse(open_keys=left)
 
     def Status(self, request: pb.StatusRequest) -> pb.StatusResponse:
         if len(request.keys) > self.results_max:
@@ -110,8 +125,8 @@ def test_more_tasks_than_one_call_takes_are_counted_together(node: Node) -> None
 def test_a_wait_polls_one_part_at_a_time_but_its_timeout_counts_all(node: Node) -> None:
     node.done(COUNT_KEYS_MAX + 5)
     with pytest.raises(WaitTimeout, match=f"{COUNT_KEYS_MAX + 9} of {COUNT_KEYS_MAX + 10} tasks"):
-        node.run(GroupFollower(node.talk, range(1, COUNT_KEYS_MAX + 11)).wait(0.03))
-    assert node.asked == ["Count"] * 4  # the first part at 0 and 20 ms, and both at the deadline
+        node.run(GroupFollower(node.talk, range(1, COUNT_KEYS_MAX + 11)).wait(0.45))
+    assert node.asked == ["Count"] * 4  # the first part at 0 and 0.4 s, and both at the deadline
 
 
 def test_a_wait_adds_up_the_outcomes_of_all_parts(node: Node) -> None:
@@ -125,7 +140,14 @@ def test_who_waits_hears_how_all_ended(node: Node) -> None:
     node.done(1)
     node.ends_at = {3.0: TaskStatus(key=2, state=TaskState.DEAD), 9.0: TaskStatus(key=3, state=TaskState.DONE)}
     assert node.run(GroupFollower(node.talk, [1, 2, 3]).wait(60.0)) == TaskCounts(done=2, dead=1)
-    assert 9.0 <= node.now < 10.0
+    assert node.now == 9.0
+
+
+def test_a_small_group_is_not_polled_in_a_loop_by_a_node_too_busy_to_block(node: Node) -> None:
+    node.is_busy, node.answer_s = True, 0.001
+    node.ends_at = {3.0: TaskStatus(key=1, state=TaskState.DONE)}
+    assert node.run(GroupFollower(node.talk, [1]).wait(60.0)) == TaskCounts(done=1)
+    assert node.asked.count("Wait") < 10
 
 
 def test_who_waits_in_vain_hears_how_many_are_left(node: Node) -> None:
@@ -158,6 +180,40 @@ def test_results_come_as_tasks_end_each_once(node: Node) -> None:
         (2, TaskState.DEAD, None),
     ]
     assert [type(one.error) for one in told[2:]] == [WasCancelled, TaskDead]
+
+
+@pytest.mark.parametrize("follow", [ends, lambda node, keys: node.run(GroupFollower(node.talk, keys).wait(60.0))])
+def test_a_group_leaves_a_node_that_is_cut_off_from_the_others(node: Node, follow) -> None:
+    node.cut_off, keys = "h:1", range(1, 2001)
+    for key in keys:
+        node.done(key)
+    follow(node, keys)
+    assert node.talk.last_asked == "h:2"
+    assert node.now < 6
+
+
+def test_the_results_of_a_small_group_arrive_when_its_last_task_ends(node: Node) -> None:
+    node.ends_at = {0.001 * key: TaskStatus(key=key, state=TaskState.DONE, result=b"r") for key in (1, 2, 3)}
+    assert [one.key for one in ends(node, range(1, 4))] == [1, 2, 3]
+    assert node.now == 0.003
+
+
+def test_a_steady_trickle_of_results_does_not_keep_a_node_counting_a_large_group(node: Node) -> None:
+    node.answer_s = 0.02
+    node.ends_at = {key / 100: TaskStatus(key=key, state=TaskState.DONE, result=b"r") for key in range(1, 201)}
+    keys, told = range(1, COUNT_KEYS_MAX + 1), []
+    following, left = GroupFollower(node.talk, keys), RemainingTasks(keys, node.now)
+    while len(told) < 200:
+        told += node.run(following.next_ended(left, 60.0))
+    assert [one.key for one in told] == list(range(1, 201))
+    assert node.asked.count("Count") <= 7
+    assert node.now < 2.5
+
+
+@given(st.dictionaries(st.integers(1, 40), st.booleans(), min_size=1))
+def test_the_keys_outside_a_subset_are_found_from_the_runs(is_in_subset: dict[int, bool]) -> None:
+    subset = [key for key, is_in in is_in_subset.items() if is_in]
+    assert list(keys_outside(encode_runs(is_in_subset), encode_runs(subset))) == sorted(is_in_subset.keys() - subset)
 
 
 def test_results_that_do_not_fit_one_message_are_asked_for_in_several(node: Node) -> None:

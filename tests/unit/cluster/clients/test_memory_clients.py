@@ -151,6 +151,14 @@ def test_who_waits_for_what_nobody_runs_hears_at_once_what_to_do(recorded: Memor
     assert app.status(group.keys[0]).state is TaskState.WAITING
 
 
+def test_a_test_can_run_the_tasks_of_a_group_between_reading_their_results(recorded: MemoryClient) -> None:
+    group = app.submit_many("memory_add", [(1,), (2,), (3,)])
+    results = group.results()
+    for value, key in enumerate(group.keys, 1):
+        recorded.run(key)
+        assert next(results).value == value
+
+
 def test_time_passes_when_the_test_says_so(recorded: MemoryClient) -> None:
     late = app.submit("memory_add", 1, delay_s=60)
     app.schedules.add("often", "memory_add", [2], every_s=20)
