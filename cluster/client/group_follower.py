@@ -21,7 +21,7 @@ from functools import cached_property
 
 from quorate.cluster.client.conversation import WAIT_SLICE_S, Conversation, Pause, Steps
 from quorate.cluster.rpc import quorate_pb2 as pb
-from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_runs, keys_outside
+from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_ascending, keys_outside
 from quorate.cluster.rpc.mirror import read
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, TaskDead, WaitTimeout, WasCancelled
@@ -30,7 +30,7 @@ from quorate.executor.encoding.payload import lost_value
 
 POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval
-POLL_S_PER_KEY = 2e-6  # the least interval for each unfinished key, so that polls take about a tenth of a node's time
+POLL_S_PER_KEY = 2e-6  # the least interval for each unfinished key, so that polls take little of a node's time
 RESULTS_PER_CALL = 256
 ANSWER_GRACE_S = 1.0  # a request may outlast the wait by this much, so that the last poll can still be answered
 _STATUS_TIMEOUT_MIN_S = 0.5  # a status request gets this long even after the deadline
@@ -88,7 +88,7 @@ class GroupFollower:
 
     def count(self, timeout_s: float) -> Steps[TaskCounts]:
         """Return the number of tasks in each state."""
-        counts, _ = yield from self._count_parts(self._all_parts, self.now() + timeout_s)
+        counts, _ = yield from self._count_parts(self._all_parts, self.now() + timeout_s, only_finished=False)
         return counts
 
     def wait(self, timeout_s: float) -> Steps[TaskCounts]:
@@ -144,12 +144,15 @@ class GroupFollower:
         if (interval_s := POLL_S_PER_KEY * _size(remaining.open)) >= POLL_MIN_S:
             remaining.poll_at = self.now() + interval_s
 
-    def _count_parts(self, parts: Sequence[Runs], deadline: float) -> Steps[tuple[TaskCounts, list[Runs]]]:
+    def _count_parts(
+        self, parts: Sequence[Runs], deadline: float, *, only_finished: bool = True
+    ) -> Steps[tuple[TaskCounts, list[Runs]]]:
         """Send one request per part, and return the total counts and the parts of the unfinished keys."""
         counts: TaskCounts = TaskCounts()
         unfinished: list[Runs] = []
         for runs in parts:
-            response = yield from self._conversation.call("Count", pb.CountRequest(runs=runs), deadline)
+            request = pb.CountRequest(runs=runs, only_finished=only_finished)
+            response = yield from self._conversation.call("Count", request, deadline)
             counts = _sum(counts, read(TaskCounts, response.counts))
             if response.open_runs:
                 unfinished.append(list(response.open_runs))
@@ -232,7 +235,7 @@ class GroupFollower:
 def _parts(keys: Iterable[int]) -> list[Runs]:
     """Split keys into run-length encoded parts, one per request."""
     ordered = sorted(set(keys))
-    return [encode_runs(ordered[start : start + COUNT_KEYS_MAX]) for start in range(0, len(ordered), COUNT_KEYS_MAX)]
+    return [encode_ascending(ordered[at : at + COUNT_KEYS_MAX]) for at in range(0, len(ordered), COUNT_KEYS_MAX)]
 
 
 def _sum(one: TaskCounts, other: TaskCounts) -> TaskCounts:

@@ -211,10 +211,12 @@ class CancelResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[Cancellation, _Mapping]]] = ...) -> None: ...
 
 class CountRequest(_message.Message):
-    __slots__ = ("runs",)
+    __slots__ = ("runs", "only_finished")
     RUNS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_FINISHED_FIELD_NUMBER: _ClassVar[int]
     runs: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, runs: _Optional[_Iterable[int]] = ...) -> None: ...
+    only_finished: bool
+    def __init__(self, runs: _Optional[_Iterable[int]] = ..., only_finished: _Optional[bool] = ...) -> None: ...
 
 class TaskCounts(_message.Message):
     __slots__ = ("done", "dead", "cancelled", "in_doubt", "retrying", "running", "waiting", "expired")

@@ -17,7 +17,7 @@ import grpc
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import quorate_pb2_grpc, wire
-from quorate.cluster.rpc.key_runs import decode_runs, encode_runs
+from quorate.cluster.rpc.key_runs import decode_runs, encode_ascending
 from quorate.cluster.rpc.mirror import fill
 from quorate.cluster.rpc.operator_calls import CALLS, OperatorCall, answer_of, arguments_of
 from quorate.cluster.server.call_errors import CHECKS, CallContext, answer, check_count, left_s, refuse
@@ -96,8 +96,8 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
             keys = decode_runs(request.runs)
         except ValueError as error:
             refuse(context, str(error))
-        counts, open_keys = answer(context, lambda: self._api.count(keys))
-        return pb.CountResponse(counts=fill(pb.TaskCounts(), counts), open_runs=encode_runs(open_keys))
+        counts, open_keys = answer(context, lambda: self._api.count(keys, only_finished=request.only_finished))
+        return pb.CountResponse(counts=fill(pb.TaskCounts(), counts), open_runs=encode_ascending(open_keys))
 
     def before_change(self, context: grpc.ServicerContext) -> None:
         """Wait for a quorum, then check that the caller is still connected. Raises `Unavailable`.

@@ -124,7 +124,7 @@ class MemoryCluster(MemoryQueues):
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         return [self.tasks.status(key, with_result=with_result) for key in keys]
 
-    def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+    def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         return self.tasks.count(keys)
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:

@@ -38,6 +38,7 @@ from quorate.cluster.node.permits.needs import refuse_cost
 from quorate.cluster.node.retries.retry_record import RetryPlanner, last_error, last_traceback, setbacks_of
 from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
 from quorate.cluster.node.task_status.claim_status import claimed_status
+from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.errors import RecordError, Refused
@@ -447,18 +448,7 @@ class MemoryTasks:
         """Return the number of tasks in each state, and the keys of the unfinished ones."""
         by_outcome, unfinished_keys = self._ledger.tally(keys)
         states = Counter(self.status(key).state for key in unfinished_keys)
-        in_doubt, retrying, running = states[TaskState.IN_DOUBT], states[TaskState.RETRYING], states[TaskState.RUNNING]
-        counts = TaskCounts(
-            done=by_outcome[Outcome.DONE],
-            dead=by_outcome[Outcome.DEAD] + by_outcome[Outcome.ABANDONED],
-            cancelled=by_outcome[Outcome.CANCELLED],
-            expired=by_outcome[Outcome.EXPIRED],
-            in_doubt=in_doubt,
-            retrying=retrying,
-            running=running,
-            waiting=len(unfinished_keys) - in_doubt - retrying - running,
-        )
-        return counts, unfinished_keys
+        return task_counts(by_outcome, len(unfinished_keys), states), unfinished_keys
 
     def cancel(self, key: int) -> Cancellation:
         """Cancel a task: immediately if it is not running, otherwise through its delivery."""

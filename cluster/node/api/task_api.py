@@ -59,16 +59,17 @@ class TaskApi:
         """
         return self._components.tasks.status(keys, with_result=with_result, timeout_s=timeout_s)
 
-    def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+    def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         """Count tasks by state.
 
         Args:
             keys: Ranges of task keys, in ascending order and not overlapping.
+            only_finished: Count all unfinished tasks as waiting, which is faster.
 
         Returns:
-            The counts, and the keys of the tasks that have not finished.
+            The counts, and the keys of the tasks that have not finished, in ascending order.
         """
-        return self._components.tasks.count(keys)
+        return self._components.tasks.count(keys, only_finished=only_finished)
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """Wait until this node's copy of the ledger shows that the tasks have finished.

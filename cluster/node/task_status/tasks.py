@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
+from operator import attrgetter
 
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.flow.flow_thread import FlowThread
@@ -24,13 +25,14 @@ from quorate.cluster.node.members.node_news import decode_news
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
-from quorate.cluster.node.task_status.claim_status import claimed_status
+from quorate.cluster.node.task_status.claim_status import claimed_state, claimed_status
+from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.task_status.waiters import Waiters
 from quorate.cluster.values.formats.dead_record import DeadRecord
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
-from quorate.consensus import Claim, ClaimState, KeyService, Outcome
+from quorate.consensus import ClaimState, KeyService, Outcome
 from quorate.executor import encode_value
 
 FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
@@ -143,33 +145,23 @@ class NodeTasks:
             results |= self._results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
         return results
 
-    def count(self, keys: Sequence[range]) -> tuple[TaskCounts, Sequence[int]]:
+    def count(self, keys: Sequence[range], *, only_finished: bool) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
         ended, unfinished = self._ledger.tally(keys)
-        cache = _RequestCache(self._ledger, self._name)
-        claims = self._ledger.claims_among(unfinished)
-        in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
-        unclaimed = in_flight.intersection(unfinished) - {claim.key for claim in claims}
-        states = Counter(self._claimed_state(claim, cache) for claim in claims)
-        states[TaskState.RUNNING] += len(unclaimed)
-        not_waiting = states[TaskState.RUNNING] + states[TaskState.RETRYING] + states[TaskState.IN_DOUBT]
-        counts = TaskCounts(
-            done=ended[Outcome.DONE],
-            dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
-            cancelled=ended[Outcome.CANCELLED],
-            expired=ended[Outcome.EXPIRED],
-            in_doubt=states[TaskState.IN_DOUBT],
-            retrying=states[TaskState.RETRYING],
-            running=states[TaskState.RUNNING],
-            waiting=len(unfinished) - not_waiting,
-        )
-        return counts, unfinished
+        states = Counter[TaskState]() if only_finished else self._count_unfinished(unfinished)
+        return task_counts(ended, len(unfinished), states), unfinished
 
-    def _claimed_state(self, claim: Claim, cache: _RequestCache) -> TaskState:
-        """Return the state of a claimed task."""
-        node, is_open = cache.session_names(claim.session)
-        default = TaskStatus(key=claim.key, state=TaskState.WAITING)
-        return claimed_status(default, claim, is_open=is_open, node=node, why="").state
+    def _count_unfinished(self, keys: Sequence[int]) -> Counter[TaskState]:
+        """Count the states of those tasks that are claimed or in flight."""
+        cache = _RequestCache(self._ledger, self._name)
+        claims = self._ledger.claims_among(keys)
+        in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
+        unclaimed = in_flight.intersection(keys) - {claim.key for claim in claims}
+        states = Counter({TaskState.RUNNING: len(unclaimed)})
+        for (state, session), count in Counter(map(attrgetter("state", "session"), claims)).items():
+            _, is_open = cache.session_names(session)
+            states[claimed_state(state, is_open=is_open)] += count
+        return states
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """Wait until the tasks have finished, and return the keys of those that still have not."""

@@ -52,7 +52,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
     "submitting": "admission call_check debounced_store",
-    "task_status": "claim_status explanation last_failure",
+    "task_status": "claim_status counts explanation last_failure",
     "topics": "takeover",
 }
 CORES = (

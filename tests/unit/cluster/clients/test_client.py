@@ -330,7 +330,7 @@ def test_a_task_is_not_dead_because_one_node_has_not_heard_of_its_end(
     group = client.submit_many("add", [(1, 2)])
     behind = [TaskStatus(key=group[0].key, state=TaskState.RUNNING, node="b")]
     for _, node, _ in nodes:
-        monkeypatch.setattr(node, "count", lambda keys: (TaskCounts(done=1), []), raising=False)
+        monkeypatch.setattr(node, "count", lambda keys, **_: (TaskCounts(done=1), []), raising=False)
         known = node.status
         monkeypatch.setattr(
             node, "status", lambda keys, known=known, **options: [behind.pop()] if behind else known(keys, **options)
