@@ -18,7 +18,14 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Pointer, encode_checkpoint, find_checkpoint
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
-from quorate.cluster.values.formats.log_record import RecordGroup, decode_logged, group_records, header_of, queue_of
+from quorate.cluster.values.formats.log_record import (
+    RecordGroup,
+    checkpoint_bytes,
+    decode_logged,
+    group_records,
+    header_of,
+    queue_of,
+)
 from quorate.cluster.values.log.log_events import (
     Closed,
     Fetched,
@@ -296,7 +303,8 @@ class Scanner:
         self._is_polling = False
         for number, each in self._owned.items():
             if not each.is_leaving and each.position < len(self._partitions[number].records):
-                stop = each.position + self._world.chance.choice((1, 5, 200))
-                groups, each.position = self._partitions[number].read(each.position, stop, 1 << 20)
-                self._node.inbox.put(Scanned(each.id, groups, each.position, self._world.wall_ms))
+                partition, first = self._partitions[number], each.position
+                groups, each.position = partition.read(first, first + self._world.chance.choice((1, 5, 200)), 1 << 20)
+                size = checkpoint_bytes(value for _, value in partition.records[first : each.position])
+                self._node.inbox.put(Scanned(each.id, groups, each.position, self._world.wall_ms, size))
                 self.poll_soon()

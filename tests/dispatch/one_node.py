@@ -17,7 +17,7 @@ from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.formats.envelope import COST, EXPIRES, ORDER, Envelope, encode_envelope, encode_key
-from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.formats.log_record import checkpoint_bytes, header_of
 from quorate.cluster.values.log.log_events import Fetched, LogPartition, Opened, Reread, Scanned
 from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Outcome
@@ -141,7 +141,8 @@ class OneNode:
         first = len(self.log.records)
         self.log.records += records
         groups, stop = self.log.read(first, len(self.log.records), 1 << 40)
-        self.queues.handle_log_event(Scanned(PARTITION, groups, stop, self.time[1]), *self.time)
+        size = checkpoint_bytes(value for _, value in records)
+        self.queues.handle_log_event(Scanned(PARTITION, groups, stop, self.time[1], size), *self.time)
 
     def dispatch(self, slots: int) -> list[Instruction]:
         return self.queues.dispatch(Capacity(slots), 1 << 30, *self.time)

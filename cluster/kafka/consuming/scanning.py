@@ -28,7 +28,7 @@ from quorate.cluster.kafka.consuming.opening import epoch_of
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.rereading import columns_of, next_messages
-from quorate.cluster.values.formats.log_record import group_records
+from quorate.cluster.values.formats.log_record import checkpoint_bytes, group_records
 from quorate.cluster.values.log.log_events import LogInbox, Scanned
 from quorate.cluster.values.log.records import PartitionId
 
@@ -138,9 +138,10 @@ class Scan:
             topic, _ = log.id
             # Group the tasks by queue. A partition that is being handed over to another node yields no more tasks.
             groups = [] if log.is_leaving else group_records(topic, offsets, keys, values)
-            self._owned.deliver(log, Scanned(log.partition, groups, log.position, records[0].timestamp()[1]))
-            # Records that were not passed on as tasks may be checkpoints that a commit is waiting for.
-            if sum(len(group.offsets) for group in groups) < len(offsets):
+            has_others = sum(len(group.offsets) for group in groups) < len(offsets)
+            stored_ms, size = records[0].timestamp()[1], checkpoint_bytes(values) if has_others else 0
+            self._owned.deliver(log, Scanned(log.partition, groups, log.position, stored_ms, size))
+            if has_others:  # they may be checkpoints that a commit is waiting for
                 saved.scanned(offsets, values)
                 self._changed()
 

@@ -140,7 +140,7 @@ class Index:
         partition = self.partitions.get(scanned.partition.assignment)
         if partition is None:
             return
-        total_bytes = 0
+        total_bytes = scanned.checkpoint_bytes
         for group in scanned.groups:
             queue = group.queue
             if may_overflow(queue) and queue not in partition.subqueues:

@@ -110,14 +110,13 @@ class Partition:
         oldest, checkpoint = self.oldest, None
         self._trim_samples(oldest)
         if is_last or now >= self._next_checkpoint_s:
-            # Estimate the checkpoint's size, which sets the length of the next interval. Its offsets are stored in
-            # roaring bitmaps, which take two bytes per member or one bit per offset in the range, whichever is less.
+            # A bound on the checkpoint's size sets the length of the next interval. Its offsets are stored in roaring
+            # bitmaps, which take at most two bytes per member, and at most one bit per offset in the range.
             bitmap_bytes = min(2 * len(self.open), (self.position - oldest) // 8)
             size = bitmap_bytes + CHECKPOINT_BYTES_PER_QUEUE * len(self.subqueues)
             has_waited_an_interval = oldest < self._position_at_last_interval
             if has_waited_an_interval and self.changes != self._checkpointed_changes:
                 checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
-                self._scanned_bytes += size  # the checkpoint itself takes up space in the partition
             self._next_checkpoint_s = now + max(CHECKPOINT_EVERY_S, size / CHECKPOINT_BYTES_PER_S)
             self._position_at_last_interval = self.position
         if oldest == self._reported_offset and checkpoint is None and not is_last:

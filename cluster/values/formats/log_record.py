@@ -8,7 +8,7 @@ are not tasks.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from itertools import repeat
 from operator import itemgetter
@@ -84,6 +84,10 @@ def decode_queue(fields: Any) -> QueueId:
 
 def is_checkpoint(value: bytes | None) -> bool:
     return value is not None and value.startswith(CHECKPOINT_MAGIC)
+
+
+def checkpoint_bytes(values: Iterable[bytes]) -> int:
+    return sum(map(len, filter(is_checkpoint, values)))
 
 
 def decode_logged(topic: str, value: bytes) -> tuple[QueueId, bytes]:

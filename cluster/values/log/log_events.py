@@ -56,12 +56,14 @@ class Scanned(NamedTuple):
         groups: The records, grouped by the queue that each belongs to. Checkpoints are left out.
         position: The offset at which the scan continues.
         stored_ms: The timestamp of the first record.
+        checkpoint_bytes: The size of the checkpoints among the records.
     """
 
     partition: LogPartition
     groups: Sequence[RecordGroup]
     position: int
     stored_ms: int
+    checkpoint_bytes: int = 0
 
 
 class Leaving(NamedTuple):

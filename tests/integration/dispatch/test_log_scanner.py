@@ -139,6 +139,7 @@ def test_a_commit_points_to_a_checkpoint_until_it_passes_it(log: ScannedLog, kaf
     second = log.open(Grant(2, is_clean=True))
     assert second.checkpoint == checkpoint_of(300)
     assert until(lambda: [each[1:3] for each in log.of(Scanned) if each.partition == second.partition]) == [([], 401)]
+    assert log.of(Scanned)[-1].checkpoint_bytes > 0
     log.scanner.save(Progress(second.partition, 401, Checkpoint(401, 0, [])))
     until(lambda: committed(kafka, topic).offset == 401)
     assert not committed(kafka, topic).metadata

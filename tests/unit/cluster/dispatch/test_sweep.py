@@ -8,6 +8,7 @@ from quorate.cluster.node.dispatch.instructions import Copy, Deliver, Discard
 from quorate.cluster.node.dispatch.loan_messages import Ask, Holding
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
+from quorate.cluster.values.formats.checkpoint import HEAD, encode_checkpoint
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import decode_logged, header_of
 from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
@@ -119,6 +120,27 @@ def test_tasks_are_copied_forward_when_finished_records_outweigh_them(live: int,
     assert [record for copy in found for record in zip(copy.keys, copy.values, strict=True)] == node.log.records[
         : 2 * copies
     ]
+
+
+def test_a_backlog_that_drains_slowly_is_not_copied_forward() -> None:
+    node = OneNode(cache_bytes=1 << 30)
+    node.submit(A, 50_000)
+    for _ in range(1800):  # an hour
+        for each in only(Deliver, node.dispatch(1)):
+            node.queues.complete(each.records.origin, each.records.offsets)
+        found = node.run(2, step_s=1)
+        assert not only(Copy, found)
+        for checkpoint in filter(None, (each.checkpoint for each in only(Progress, found))):
+            node.append([(b"", value) for value in encode_checkpoint(checkpoint, 1)])
+    assert len(node.log.records) > 51_000
+
+
+def test_checkpoints_count_as_finished_records() -> None:
+    node = OneNode()
+    node.state.rules = OperatorRules(paused={"a"})
+    node.submit(A)
+    node.append([(b"", HEAD + bytes(1 << 19))] * 40)
+    assert [copy.offsets for copy in only(Copy, node.run(30))] == [[0]]
 
 
 @pytest.mark.parametrize(
