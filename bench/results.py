@@ -23,7 +23,7 @@ from quorate import Client
 HANDLERS = ("bench.handlers.result_handlers",)
 WARM_UP, ROUND_TRIPS, ORDERED_TASKS = 1000, 400, 500
 READ_S_MAX = 15.0
-TIMEOUT_S = 1800.0
+TIMEOUT_S = 3600.0
 
 
 def round_trip_ms(client: Client) -> float:
