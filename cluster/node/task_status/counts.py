@@ -10,7 +10,7 @@ from quorate.consensus import Outcome
 
 
 def task_counts(ended: Mapping[Outcome, int], unfinished: int, states: Counter[TaskState]) -> TaskCounts:
-    """Of the `unfinished` tasks, those count as waiting that `states` does not show as running, retrying or in doubt."""
+    """An unfinished task counts as waiting, unless `states` has it as running, retrying or in doubt."""
     in_doubt, retrying, running = states[TaskState.IN_DOUBT], states[TaskState.RETRYING], states[TaskState.RUNNING]
     return TaskCounts(
         done=ended[Outcome.DONE],
