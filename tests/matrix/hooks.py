@@ -141,7 +141,9 @@ EXECUTE = "quorate.consensus.key_calls:KeyCalls.execute_future"
 CHECKED = "quorate.cluster.node.lifecycle.run_rules:RunRules.checked"
 
 HOOKS: Final = {
-    "reserved": Hook(target="quorate.cluster.node.submitting.submits:Submits.reserve", concerns=_any, is_after=True),
+    "reserved": Hook(
+        target="quorate.cluster.node.submitting.key_blocks:KeyBlocks.reserve", concerns=_any, is_after=True
+    ),
     "before-produce": Hook(target=PRODUCE, concerns=_produced),
     "after-ack": Hook(target=PRODUCE, concerns=_produced, is_after=True),
     "delivered": Hook(
