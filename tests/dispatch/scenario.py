@@ -216,7 +216,7 @@ def short(name: str) -> Scenario:
         case "copy":
             waiting = [Submit(BLOCKED), Submit(RENAMED), Submit(PURGED), Submit(PLAIN, run_s=1.5)]
             changes = [Change(1.2, action) for action in ("purge", "rename", "resume")]
-            return replace(base, submits=[*waiting, Submit(PLAIN, size=70_000)], changes=changes)
+            return replace(base, submits=[*waiting, Submit(ONCE, size=70_000)], changes=changes)
     raise ValueError(name)
 
 
