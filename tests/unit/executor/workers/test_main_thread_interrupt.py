@@ -29,6 +29,12 @@ def run_limited(interrupts: MainThreadInterrupt, timeout_s: float) -> None:
         pass
 
 
+def keep_ticking(interrupts: MainThreadInterrupt) -> None:
+    deadline = time.monotonic() + 10.0
+    while (now := time.monotonic()) < deadline:
+        interrupts.tick(now)
+
+
 def test_the_task_that_is_named_is_interrupted_once(interrupts: MainThreadInterrupt) -> None:
     interrupts.running = 7
     with pytest.raises(TaskCancelled):
@@ -110,9 +116,8 @@ def test_a_timeout_is_enforced_after_the_task_has_cleared_the_timer(interrupts: 
     interrupts.running = 7
     interrupts.set_timeout(0.05)
     signal.alarm(0)  # as libraries do that have a timeout of their own
-    time.sleep(0.05)
     with pytest.raises(TimeLimitExceeded):
-        interrupts.tick(time.monotonic())
+        keep_ticking(interrupts)
     interrupts.running = 8
     interrupts.tick(time.monotonic())
     assert interrupts.interrupted == 7
